@@ -61,6 +61,8 @@ impl Names {
         let mut times: Vec<Time> =
             files.iter().filter_map(|file| self.time(file)).filter(|time| *time <= now).collect();
         times.sort_unstable();
+        // A file that is listed twice must not displace another one.
+        times.dedup();
         times
     }
 
@@ -94,6 +96,7 @@ mod tests {
             "dc1-202é131T110000Z-5ca1ab1e.snap",
             "dc1-20270131T110000Z-5ca1ab1e.snap.keep",
             "dc1-5ca1ab1e.snap",
+            "dc1-20270131T120000Z-5ca1ab1e.snap",
         ];
         let times = names.times(&files.map(String::from), parse_moment("2027-01-31T12:00:00Z").unwrap());
         assert_eq!(times.into_iter().map(|time| names.of(time)).collect::<Vec<_>>(), [files[1], files[0]]);

@@ -31,6 +31,8 @@ pub enum ApiError {
     Broken(hyper::Error),
     #[error("the response exceeds {MAX_BYTES} bytes")]
     TooLarge,
+    #[error(transparent)]
+    Endless(#[from] lictor_cloud_join::EndlessList),
     #[error("invalid response: {0}")]
     Invalid(serde_json::Error),
     #[error("the credentials now lead to another cluster, at {0} (select the former context, or restart the sync)")]

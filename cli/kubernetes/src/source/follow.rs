@@ -13,6 +13,7 @@ use bytes::Bytes;
 use hyper::Method;
 use lictor_api_client::json::nullable;
 use lictor_base::{backoff::Backoff, query::encode};
+use lictor_cloud_join::PageTokens;
 use serde::Deserialize;
 use tokio::{
     sync::Notify,
@@ -146,9 +147,9 @@ impl Source {
     async fn list<T: Object>(&self) -> Result<String, ApiError> {
         let first_page = format!("{}?limit={PAGE_SIZE}", T::PATH);
         let mut list: Page<T> = self.api.get(&first_page).await?;
-        while !list.metadata.next_page.is_empty() {
-            let page: Page<T> =
-                self.api.get(&format!("{first_page}&continue={}", encode(&list.metadata.next_page))).await?;
+        let mut pages = PageTokens::default();
+        while let Some(token) = pages.next(Some(list.metadata.next_page))? {
+            let page: Page<T> = self.api.get(&format!("{first_page}&continue={}", encode(&token))).await?;
             list.items.extend(page.items);
             list.metadata = page.metadata;
         }

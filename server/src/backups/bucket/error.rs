@@ -4,11 +4,9 @@ use std::{error::Error, fmt, io, iter};
 
 use http::{Method, StatusCode};
 use lictor_base::reason::system_reason;
-use lictor_cloud_join::DiscoveryError;
+use lictor_cloud_join::{DiscoveryError, EndlessList};
 use lictor_net::outbound::RequestError;
 use object_store::client::{HttpError, HttpErrorKind};
-
-use super::PAGES_MAX;
 
 const TEMPORARY_STATUSES: [u16; 6] = [408, 429, 500, 502, 503, 504];
 /// S3's codes for temporary failures with another status, such as 200 or 400.
@@ -38,11 +36,11 @@ pub enum BucketError {
     Transfer(String),
     #[error("{0}")]
     Refused(Box<Refusal>),
-    /// An error of `object_store` itself, such as a response that it cannot parse.
+    /// A response cannot be used, or `object_store` itself has failed.
     #[error("{0}")]
     Protocol(String),
-    #[error("the list of {0:?} has more than {PAGES_MAX} pages (use another folder)")]
-    TooManyFiles(String),
+    #[error("cannot list {prefix:?}: {cause}{}", if let EndlessList::TooLong(_) = cause { " (use another folder)" } else { "" })]
+    Endless { prefix: String, cause: EndlessList },
     #[error("the local copy: {0}")]
     LocalFile(String),
 }
@@ -85,7 +83,7 @@ impl BucketError {
             | Self::Path(_)
             | Self::Access(_)
             | Self::Protocol(_)
-            | Self::TooManyFiles(_)
+            | Self::Endless { .. }
             | Self::LocalFile(_) => false,
         }
     }

@@ -1,9 +1,10 @@
 //! A folder in a bucket of S3, or of a compatible service: lists, writes, reads and deletes its files.
 //!
-//! `object_store` builds, repeats and parses the requests. `transport` addresses and sends each attempt, `signing` adds its checksum and
-//! signature, and `error` decides which failures are temporary.
+//! `object_store` builds and repeats the requests. `transport` addresses and sends each attempt, `signing` adds its checksum and
+//! signature, `page` parses lists, and `error` decides which failures are temporary.
 
 mod error;
+mod page;
 mod signing;
 #[cfg(test)]
 mod tests;
@@ -13,8 +14,8 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use lictor_base::time::Time;
-use lictor_cloud_join::BucketAccess;
 pub use lictor_cloud_join::{AddressingStyle, BucketSettings};
+use lictor_cloud_join::{BucketAccess, PageTokens};
 use object_store::{
     BackoffConfig, MultipartUpload, ObjectStoreExt, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder},
@@ -24,7 +25,7 @@ use object_store::{
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 pub use self::error::{BucketError, Refusal};
-use self::transport::Transport;
+use self::{page::Page, transport::Transport};
 
 /// A larger file is sent in parts of this size, one at a time. S3 takes 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
@@ -78,7 +79,7 @@ impl Bucket {
         Ok(Self { client: Transport::new(access).attach(builder).build()?, folder })
     }
 
-    /// The names of the files that begin with `start`, without those in subfolders.
+    /// The names of the files that begin with `start`, without those in subfolders. A list that is cut short is an error.
     pub async fn list(&self, start: &str) -> Result<Vec<String>, BucketError> {
         Ok(self.entries(start).await?.into_iter().map(|entry| entry.name).collect())
     }
@@ -88,20 +89,19 @@ impl Bucket {
         let prefix = format!("{}{start}", self.folder);
         let mut options = PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() };
         let mut entries = Vec::new();
-        for _ in 0..PAGES_MAX {
-            let page = self.client.list_paginated(Some(&prefix), options.clone()).await?;
-            for file in page.result.objects {
-                let Some(name) = file.location.as_ref().strip_prefix(&self.folder) else { continue };
-                let modified = Time(file.last_modified.timestamp_millis().try_into().unwrap_or(0));
-                entries.push(FileEntry { name: name.to_owned(), bytes: file.size, modified });
-            }
+        let mut pages = PageTokens::at_most(PAGES_MAX);
+        loop {
+            let mut response = self.client.list_paginated(Some(&prefix), options.clone()).await?;
+            let page = response.result.extensions.remove::<Page>();
+            let page = page.ok_or_else(|| BucketError::Protocol("the response has no page of a list".into()))?;
+            entries.extend(page.files(&self.folder));
 
-            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            let next = pages.next(Some(page.next_continuation_token));
+            options.page_token = next.map_err(|cause| BucketError::Endless { prefix: prefix.clone(), cause })?;
             if options.page_token.is_none() {
                 return Ok(entries);
             }
         }
-        Err(BucketError::TooManyFiles(prefix))
     }
 
     /// Stores a file. It appears completely or not at all.

@@ -100,13 +100,49 @@ fn two_parts() -> impl AsyncRead + Unpin {
     std::io::Cursor::new(vec![0; PART_BYTES + 1])
 }
 
+/// The element of a file in the folder.
+fn file(name: &str) -> String {
+    let fields = "<Size>1</Size><LastModified>2027-01-31T12:00:00.000Z</LastModified>";
+    format!("<Contents><Key>a b:c/{name}</Key>{fields}</Contents>")
+}
+
+fn list(elements: &str) -> String {
+    ok(&format!("<ListBucketResult>{elements}</ListBucketResult>"))
+}
+
+fn page(name: &str, token: &str) -> String {
+    list(&format!("{}<NextContinuationToken>{token}</NextContinuationToken>", file(name)))
+}
+
+#[tokio::test]
+async fn a_list_that_is_cut_short_is_an_error() {
+    let truncated = format!("<IsTruncated>true</IsTruncated>{}", file("x2"));
+    for (last, expected) in [
+        (list(&truncated), "the list is cut short after 1 files"),
+        (list(&format!("{truncated}<NextContinuationToken/>")), "the list is cut short after 1 files"),
+        (page("x2", "n"), "page 2 of the list leads back to an earlier page"),
+        (ok(&format!("<ListBucketResult>{}", file("x2"))), "the list is invalid"),
+    ] {
+        let service = Service::start(vec![page("x1", "n"), last]).await;
+        let error = service.bucket().list("x").await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(service.lines().len(), 2, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn foreign_keys_do_not_fail_a_list() {
+    let folders =
+        ["/", "../", "sub/"].map(|name| format!("<CommonPrefixes><Prefix>a b:c/{name}</Prefix></CommonPrefixes>"));
+    let files = ["", "/x", "x1/", "x&#x1;", "x&amp;y"].map(file);
+    let elements = format!("{}{}{}<IsTruncated>false</IsTruncated>", files.concat(), folders.concat(), file("x1"));
+    let entries = Service::start(vec![list(&elements)]).await.bucket().entries("").await.unwrap();
+    let found: Vec<_> = entries.iter().map(|entry| (entry.name.as_str(), entry.bytes, entry.modified.0)).collect();
+    assert_eq!(found, [("x&y", 1, 1_801_396_800_000), ("x1", 1, 1_801_396_800_000)]);
+}
+
 #[tokio::test]
 async fn a_list_has_all_pages() {
-    let page = |name: &str, token: &str| {
-        let file = format!("<Key>a b:c/{name}</Key><Size>1</Size><LastModified>2027-01-31T12:00:00Z</LastModified>");
-        let next = format!("<NextContinuationToken>{token}</NextContinuationToken>");
-        ok(&format!("<ListBucketResult><Contents>{file}</Contents>{next}</ListBucketResult>"))
-    };
     let service = Service::start(vec![page("x1", "n+/="), page("x2", "")]).await;
     assert_eq!(service.bucket().list("x").await.unwrap(), ["x1", "x2"]);
     let query = "delimiter=%2F&list-type=2&prefix=a%20b%3Ac%2Fx";

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_stream::StreamExt;
 
-use super::{BucketError, Refusal, signing::signed_headers};
+use super::{BucketError, Refusal, page::Page, signing::signed_headers};
 
 /// Time limit of a request that changes the bucket. It may carry a part, or assemble all parts.
 const WRITE_LIMIT: Duration = Duration::from_mins(2);
@@ -142,7 +142,7 @@ impl Attempt {
     async fn send(&self) -> Result<HttpResponse, BucketError> {
         let Self { method, url, headers, body, .. } = self;
         let response = self.session.outbound.request(method, url, headers, body.clone(), Trust::default()).await;
-        let (head, body) = response.map_err(BucketError::from)?.into_parts();
+        let (mut head, body) = response.map_err(BucketError::from)?.into_parts();
 
         if self.is_download && head.status.is_success() {
             let url = url.clone();
@@ -165,10 +165,11 @@ impl Attempt {
         if !head.status.is_success() || text.contains("</Error>") {
             return Err(BucketError::Refused(Box::new(self.refusal(&head, &text))));
         }
-        // `object_store` would take any other document for an empty list.
-        if method == Method::GET && !text.contains("ListBucketResult") {
-            let reason = "the response is no list of a bucket (check the endpoint and the addressing style)";
-            return Err(BucketError::Settings(RequestError::new(method, url, &reason).to_string()));
+        if method == Method::GET {
+            // `object_store` returns the extensions with its own result, which is then empty.
+            let invalid = |reason| BucketError::Protocol(RequestError::new(method, url, &reason).to_string());
+            head.extensions.insert(Page::parse(&text).map_err(invalid)?);
+            return Ok(HttpResponse::from_parts(head, Bytes::from_static(b"<ListBucketResult/>").into()));
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }

@@ -5,7 +5,7 @@ use lictor_base::query;
 use serde::Deserialize;
 
 use super::{
-    DiscoveryError, Provider,
+    DiscoveryError, PageTokens, Provider,
     arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
@@ -37,6 +37,7 @@ impl Provider for DigitalOcean {
         let base = &client.endpoints.digitalocean;
         let tag = query::encode(&self.tag);
         let mut found = Vec::new();
+        let mut pages = PageTokens::default();
         for page in 1_u32.. {
             let url = format!("{base}/v2/droplets?tag_name={tag}&per_page={PAGE_SIZE}&page={page}");
             let droplets: Page = client.send(&Request::get(url).bearer(&self.token)).await?.json()?;
@@ -45,7 +46,7 @@ impl Provider for DigitalOcean {
             let private =
                 networks.filter_map(|networks| networks.into_iter().find(|network| network.kind == "private"));
             found.extend(private.map(|network| network.ip_address));
-            if droplets.links.pages.next.is_none() {
+            if pages.next(droplets.links.pages.next)?.is_none() {
                 break;
             }
         }
@@ -124,6 +125,15 @@ mod tests {
         let page = |page| format!("GET /v2/droplets?tag_name=lictor:a&per_page=200&page={page}");
         assert_eq!(mock.lines(), [page(1), page(2), page(2)]);
         assert!(mock.received().iter().all(|request| request.header("authorization") == "Bearer 5ecre7-token"));
+    }
+
+    #[tokio::test]
+    async fn a_page_that_repeats_is_an_error() {
+        let page =
+            json!({"droplets": [], "links": {"pages": {"next": "https://api.digitalocean.com/v2/droplets?page=2"}}});
+        let mock = Mock::in_order(vec![ok(page.clone()), ok(page)]).await;
+        let error = mock.addresses(ENTRY, &[]).await.unwrap_err().to_string();
+        assert!(error.contains("page 2 of the list leads back to an earlier page"), "{error}");
     }
 
     #[tokio::test]

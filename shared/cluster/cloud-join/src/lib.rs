@@ -21,6 +21,7 @@ mod mdns;
 #[cfg(test)]
 mod mock;
 mod openstack;
+mod pages;
 mod pem;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -38,6 +39,7 @@ pub use self::{
     },
     client::{Client, reason as error_reason, xml_element},
     k8s::{Access as KubernetesAccess, ApiServer},
+    pages::{EndlessList, PageTokens},
 };
 
 /// Time limit of a lookup with all its requests, pages and retries.

@@ -4,7 +4,7 @@ use lictor_base::query;
 use roxmltree::{Document, Node};
 
 use super::{
-    super::{DiscoveryError, arguments::Arguments},
+    super::{DiscoveryError, PageTokens, arguments::Arguments},
     Api, Tag,
 };
 
@@ -51,14 +51,15 @@ impl AddressType {
 /// The addresses of the running instances with a tag.
 pub async fn instances(api: &Api<'_>, tag: &Tag, address: AddressType) -> Result<Vec<String>, DiscoveryError> {
     let mut found = Vec::new();
+    let mut pages = PageTokens::default();
     let mut next = None;
     loop {
         let (addresses, token) = page(api, tag, address, next).await?;
         found.extend(addresses);
-        if token.is_none() {
+        next = pages.next(token)?;
+        if next.is_none() {
             return Ok(found);
         }
-        next = token;
     }
 }
 

@@ -3,7 +3,10 @@
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::{super::DiscoveryError, Api, Tag};
+use super::{
+    super::{DiscoveryError, PageTokens},
+    Api, Tag,
+};
 
 /// The version of the ECS API, which is part of the names of its operations.
 const VERSION: &str = "AmazonEC2ContainerServiceV20141113";
@@ -49,10 +52,11 @@ async fn call<T: DeserializeOwned>(api: &Api<'_>, operation: &str, parameters: &
 /// The ARNs on all pages of an operation.
 async fn arns(api: &Api<'_>, operation: &str, mut parameters: Value) -> Result<Vec<String>, DiscoveryError> {
     let mut found = Vec::new();
+    let mut pages = PageTokens::default();
     loop {
         let page: Page = call(api, operation, &parameters).await?;
         found.extend(page.arns);
-        match page.next {
+        match pages.next(page.next)? {
             Some(token) => parameters["nextToken"] = token.into(),
             None => return Ok(found),
         }

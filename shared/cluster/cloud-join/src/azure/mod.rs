@@ -12,7 +12,7 @@ use lictor_net::outbound::HttpUrl;
 use serde::Deserialize;
 
 use super::{
-    DiscoveryError, Provider,
+    DiscoveryError, PageTokens, Provider,
     arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
@@ -140,6 +140,7 @@ impl Provider for Azure {
         let token = self.token(client).await?;
 
         let mut found = Vec::new();
+        let mut pages = PageTokens::default();
         let mut url = self.url(client);
         let api = HttpUrl::parse(&url)?;
         loop {
@@ -147,7 +148,7 @@ impl Provider for Azure {
             let interfaces = page.value.into_iter().filter(|interface| self.matches(interface));
             let configurations = interfaces.flat_map(|interface| interface.properties.ip_configurations);
             found.extend(configurations.filter_map(|configuration| configuration.properties.private_ip_address));
-            match page.next_link.filter(|link| !link.is_empty()) {
+            match pages.next(page.next_link)? {
                 // The token is sent only to the API.
                 Some(link) if api.trusts(&HttpUrl::parse(&link)?) => url = link,
                 Some(_) => return Err("the next page is on another host".to_owned().into()),

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use self::credentials::{CredentialSource, METADATA_FLAVOR};
 use super::{
-    DiscoveryError, Provider,
+    DiscoveryError, PageTokens, Provider,
     arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
@@ -102,6 +102,7 @@ impl Provider for Gce {
             query::encode(&self.filter())
         );
         let mut found = Vec::new();
+        let mut pages = PageTokens::default();
         let mut next = String::new();
         loop {
             let page: Page = client.send(&Request::get(format!("{url}{next}")).bearer(&token)).await?.json()?;
@@ -109,9 +110,9 @@ impl Provider for Gce {
             let instances = scopes.flat_map(|(_, scope)| scope.instances).filter(|instance| self.matches(instance));
             let addresses = instances.filter_map(|instance| instance.network_interfaces.into_iter().next()?.network_ip);
             found.extend(addresses);
-            match page.next_page_token {
-                Some(token) if !token.is_empty() => next = format!("&pageToken={}", query::encode(&token)),
-                _ => return Ok(found),
+            match pages.next(page.next_page_token)? {
+                Some(token) => next = format!("&pageToken={}", query::encode(&token)),
+                None => return Ok(found),
             }
         }
     }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 pub use self::access::{Access, ApiServer};
 use super::{
-    DiscoveryError, Provider,
+    DiscoveryError, PageTokens, Provider,
     arguments::{ArgumentError, Arguments},
     client::Client,
 };
@@ -80,14 +80,15 @@ impl Provider for Kubernetes {
         let selectors: String = selectors.map(|(name, text)| format!("&{name}={}", query::encode(text))).collect();
 
         let mut found = Vec::new();
+        let mut pages = PageTokens::default();
         let mut next = String::new();
         loop {
             let reply = server.get(&format!("{pods}{selectors}{next}")).await?;
             let page: PodList = reply.json()?;
             found.extend(page.items.iter().flatten().filter_map(|pod| self.address(pod)));
-            match page.metadata.next {
-                Some(token) if !token.is_empty() => next = format!("&continue={}", query::encode(&token)),
-                _ => return Ok(found),
+            match pages.next(page.metadata.next)? {
+                Some(token) => next = format!("&continue={}", query::encode(&token)),
+                None => return Ok(found),
             }
         }
     }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    DiscoveryError, Provider,
+    DiscoveryError, PageTokens, Provider,
     arguments::{ArgumentError, Arguments},
     client::{Client, Request},
 };
@@ -127,6 +127,7 @@ impl Provider for OpenStack {
         let (token, compute) = self.authenticate(client).await?;
 
         let mut found = Vec::new();
+        let mut pages = PageTokens::default();
         let mut parameters = "status=ACTIVE".to_owned();
         loop {
             let request = Request::get(format!("{compute}/servers/detail?{parameters}")).header(AUTH_TOKEN, &token);
@@ -138,11 +139,10 @@ impl Provider for OpenStack {
 
             // Only the parameters of the link are used: behind a proxy, it has the protocol and the host that the API
             // itself sees (Nova, `nova/api/openstack/common.py`).
-            let next = page.links.iter().find(|link| link.rel == "next").and_then(|link| link.href.split_once('?'));
-            match next {
-                Some((_, next)) => parameters = next.to_owned(),
-                None => return Ok(found),
-            }
+            let link = page.links.into_iter().find(|link| link.rel == "next");
+            let Some(link) = pages.next(link.map(|link| link.href))? else { return Ok(found) };
+            let cut_short = || "the list is cut short: the link to its next page has no parameters".to_owned();
+            link.split_once('?').ok_or_else(cut_short)?.1.clone_into(&mut parameters);
         }
     }
 }
