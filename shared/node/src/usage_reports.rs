@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_backend::json_call::USAGE_REPORT;
 use lictor_base::{backoff::Backoff, tasks::Tasks, ticks::sleep_about};
-use lictor_usage::{MAX_REPORT_INTERVAL, Usage};
+use lictor_usage::{MAX_REPORT_INTERVAL, Sequence, Usage};
 use tokio::time::Instant;
 
 use super::leader_link::LeaderLink;
@@ -28,9 +28,7 @@ impl Reporter {
         let mut interval = FIRST_INTERVAL;
         let mut failures = 0;
         let mut due = Instant::now();
-        // The ID of the leader's ledger at the last report.
-        let mut ledger = None;
-        let mut needs_full_report = true;
+        let mut sequence = Sequence::default();
         let mut last_was_empty = true;
         let mut leader = None;
 
@@ -41,22 +39,20 @@ impl Reporter {
             let current_leader = self.link.backend.leader();
             if current_leader != leader {
                 leader = current_leader;
-                needs_full_report = true;
+                sequence.restart();
                 due = now;
             }
 
             // Take the report even if it is not sent, because that makes room in the counters.
-            let report = self.usage.report(&self.node, needs_full_report, now.into_std());
-            let has_changes = failures == 0 && (needs_full_report || !last_was_empty || !report.is_empty());
+            let report = sequence.next_report(&self.usage, &self.node, now.into_std());
+            let has_changes = failures == 0 && (sequence.is_at_start() || !last_was_empty || !report.is_empty());
             if !has_changes && now < due {
                 continue;
             }
 
             match self.link.post(USAGE_REPORT, &report).await {
                 Ok(receipt) => {
-                    // A new ledger lacks the earlier lookups, unless this report had all of them.
-                    let is_new_ledger = ledger.replace(receipt.ledger) != Some(receipt.ledger);
-                    needs_full_report = is_new_ledger && !needs_full_report;
+                    sequence.record(receipt);
                     interval =
                         Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, MAX_REPORT_INTERVAL);
                     failures = 0;
@@ -66,7 +62,7 @@ impl Reporter {
                 Err(error) => {
                     tracing::debug!(%error, "cannot report usage");
                     failures += 1;
-                    needs_full_report = true;
+                    sequence.restart();
                     due = now + Backoff::new(FIRST_INTERVAL / 2, MAX_REPORT_INTERVAL / 2).after(failures);
                 }
             }

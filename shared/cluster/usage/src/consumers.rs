@@ -211,7 +211,7 @@ impl Reports<'_> {
         let mut last_uses: HashMap<&Key, Time> = HashMap::new();
         for (lookup, row) in self.hosts().flat_map(|host| self.lookups_of(host, None)) {
             let last = last_uses.entry(lookup.service()).or_default();
-            *last = (*last).max(if row.watches > 0 { self.ago(Duration::ZERO) } else { row.last });
+            *last = (*last).max(row.last);
         }
 
         let oldest = period.map_or(Time(0), |period| self.ago(period));

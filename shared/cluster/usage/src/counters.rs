@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use crate::{
     ALL_SERVICES, Cost, Interface, Report, Traffic,
-    report::{Lookup, LookupRow, RETENTION, Spender},
-    table::{Counter, Interval, Table},
+    report::{LOOKUP_PERIOD, Lookup, LookupRow, PeriodRow, RETENTION, Spender},
+    table::{Counter, Interval, Period, Reading, Table},
 };
 
 /// Limit on the combinations of a registered service, an interface and a token.
@@ -32,10 +32,20 @@ pub(crate) const REPORTED_SPENDERS: usize = 64;
 pub(crate) const MAX_PROXIED: usize = 1024;
 /// The longest key prefix, in bytes.
 pub(crate) const PREFIX_BYTES: usize = 128;
-/// The period of lookup rates.
-const LOOKUP_PERIOD: Duration = Duration::from_mins(1);
 /// The period of costs.
 const COST_PERIOD: Duration = Duration::from_secs(15);
+
+/// The lookups that a report has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// All that the agent remembers.
+    All,
+    /// Those that were used since the last report, or have other watches.
+    Changed,
+    /// Those with a rate or with watches.
+    // COMPAT(0.5.0): for its leaders.
+    Active,
+}
 
 /// The counters of an agent.
 pub struct Usage {
@@ -135,28 +145,56 @@ impl Usage {
         }
     }
 
-    /// Reads the counters. A report has the lookups of the last minutes or, if it `is_whole`, all that are remembered.
-    pub fn report(&self, node: &str, is_whole: bool, now: Instant) -> Report {
+    /// Reads the counters.
+    pub fn report(&self, node: &str, scope: Scope, now: Instant) -> Report {
         let interval = Interval { start: std::mem::replace(&mut *self.last_report.lock(), now), end: now };
+        let readings = self.lookups(interval, scope);
 
-        // A host with a partial view may have learned of a service after its first lookup.
-        let (found, unknown): (Vec<_>, Vec<_>) =
-            self.unknown.read(interval, is_whole).into_iter().partition(|(lookup, _)| self.exists(lookup));
-        let lookups = self
-            .known
-            .read(interval, is_whole)
-            .into_iter()
-            .chain(found)
-            .chain(unknown.into_iter().take(REPORTED_UNKNOWN));
-        let lookups = lookups.filter(|(_, reading)| is_whole || reading.is_active());
-        let lookups = lookups.map(|(lookup, own)| LookupRow(lookup, own.rates[0], own.watches, seconds(own.idle)));
+        let period_row = |Period { start, sums: [sum] }| {
+            PeriodRow(sum, u32::try_from((now - start).as_millis()).unwrap_or(u32::MAX))
+        };
+        let periods = readings.iter().map(|(_, own)| own.periods.map_or_default(|periods| periods.map(period_row)));
+        let periods = if scope == Scope::Active { Vec::new() } else { periods.collect() };
+
+        let row = |(lookup, own): (Lookup, Reading<1>)| LookupRow(lookup, own.rates[0], own.watches, seconds(own.idle));
         Report {
             node: node.into(),
             age: seconds(now - self.started),
-            lookups: lookups.collect(),
+            number: None,
+            has_only_changes: scope == Scope::Changed,
+            lookups: readings.into_iter().map(row).collect(),
+            periods,
             costs: self.costs(interval),
             traffic: self.traffic(interval),
         }
+    }
+
+    fn lookups(&self, interval: Interval, scope: Scope) -> Vec<(Lookup, Reading<1>)> {
+        let read = |table: &Table<Lookup, 1>| {
+            let mut readings = table.read(interval, scope == Scope::All);
+            readings.retain(|(_, reading)| match scope {
+                Scope::All => true,
+                Scope::Changed => reading.has_changed,
+                Scope::Active => reading.is_active(),
+            });
+            readings
+        };
+
+        let mut lookups = read(&self.known);
+        let mut room = REPORTED_UNKNOWN;
+        for (lookup, reading) in read(&self.unknown) {
+            // A host with a partial view may have learned of a service after its first lookup. And the leader keeps a watch until it
+            // learns of its end.
+            if self.exists(&lookup) || reading.has_lost_watches {
+                lookups.push((lookup, reading));
+            } else if room > 0 {
+                room -= 1;
+                lookups.push((lookup, reading));
+            } else {
+                self.unknown.postpone(&lookup);
+            }
+        }
+        lookups
     }
 
     fn traffic(&self, interval: Interval) -> Vec<(Key, Traffic)> {

@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, Receipt, Report, Traffic,
     counters::{MAX_KNOWN, MAX_PROXIED, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
-    report::{Lookup, LookupRow, RETENTION, Spender},
+    report::{LOOKUP_PERIOD, Lookup, LookupRow, PeriodRow, RETENTION, Spender},
 };
 
-/// Limit on the rows of all hosts. Each takes about 150 bytes.
+/// Limit on the rows of all hosts. Each takes about 190 bytes.
 const MAX_ROWS: usize = 1_000_000;
 /// Limit on the hosts, including those that have left.
 const MAX_HOSTS: usize = 50_000;
@@ -45,29 +45,59 @@ pub(crate) struct LookupStats {
     pub rate: f32,
     pub watches: u32,
     pub last: Time,
-    /// The number of the host's last report that had it.
-    report: u32,
+}
+
+/// The lookups of a host with one service, interface and token, as they were last reported.
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    stats: LookupStats,
+    /// The number of lookups in the previous period and in the current one, with their starts.
+    periods: Option<[(f32, Time); 2]>,
+    /// The host's `generation` at that report.
+    generation: u32,
     /// Whether the service existed at the first report.
     is_known: bool,
+}
+
+impl Row {
+    /// The rate that the host has at this time, if no lookup has followed.
+    fn rate(&self, now: Time) -> f32 {
+        let Some([(previous, previous_start), (current, start)]) = self.periods else { return self.stats.rate };
+        let per_second = |sum: f32, since: Time| {
+            bounded(sum / Duration::from_millis(now.0.saturating_sub(since.0)).as_secs_f32().max(0.1))
+        };
+        if start > before(now, LOOKUP_PERIOD) {
+            per_second(previous + current, previous_start)
+        } else if start > before(now, 2 * LOOKUP_PERIOD) {
+            per_second(current, start)
+        } else {
+            0.0
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Host {
     pub name: NodeName,
-    pub lookups: BTreeMap<Lookup, LookupStats>,
+    lookups: BTreeMap<Lookup, Row>,
     pub costs: Vec<(Spender, Cost)>,
     pub traffic: BTreeMap<Key, Traffic>,
     /// Since when its lookups are known.
     since: Time,
     last_report: Time,
-    reports: u32,
+    /// The number of its last report, which the next changes must follow.
+    number: Option<u32>,
+    /// Increases with each report that has more than changes. Rows of an earlier one have no rate and no watches.
+    generation: u32,
 }
 
 impl Host {
-    /// `room` is the number of rows that may be added.
-    fn apply(&mut self, report: Report, state: &State, mut room: usize, now: Time) {
+    /// `room` is the number of rows that may be added. Returns whether the next report may have only changes.
+    fn apply(&mut self, report: Report, state: &State, mut room: usize, now: Time) -> bool {
+        if !report.has_only_changes {
+            self.begin_generation();
+        }
         self.last_report = now;
-        self.reports = self.reports.wrapping_add(1);
 
         let costs = report.costs.into_iter().filter(|(Spender(_, prefix), _)| prefix.len() <= PREFIX_BYTES);
         let costs = costs.map(|(spender, Cost { reads, writes, bytes })| {
@@ -81,26 +111,51 @@ impl Host {
         });
         self.traffic = traffic.take(MAX_PROXIED).collect();
 
+        // An earlier report is missing, or this one is late.
+        if report.has_only_changes && self.number.map(|last| last.wrapping_add(1)) != report.number {
+            return false;
+        }
+        self.number = report.number;
+
         let mut has_grown = false;
+        let period = |PeriodRow(sum, age_ms)| (sum as f32, before(now, Duration::from_millis(age_ms.into())));
+        let mut periods = report.periods.into_iter().map(|periods| periods.map(period));
         for LookupRow(lookup, rate, watches, idle) in report.lookups {
-            let last = before(now, Duration::from_secs(idle.into()));
-            let new = LookupStats { rate: bounded(rate), watches, last, report: self.reports, is_known: true };
+            let stats =
+                LookupStats { rate: bounded(rate), watches, last: before(now, Duration::from_secs(idle.into())) };
+            let new = Row { stats, periods: periods.next(), generation: self.generation, is_known: true };
             if let Some(old) = self.lookups.get_mut(&lookup) {
-                *old = LookupStats { last: last.max(old.last), is_known: old.is_known, ..new };
+                let stats = LookupStats { last: stats.last.max(old.stats.last), ..stats };
+                *old = Row { stats, is_known: old.is_known, ..new };
             } else if room > 0 && lookup.service().as_str().len() <= NAME_BYTES {
                 let is_known = state.service(lookup.service().as_str()).is_some();
-                self.lookups.insert(lookup, LookupStats { is_known, ..new });
+                self.lookups.insert(lookup, Row { is_known, ..new });
                 room -= 1;
                 has_grown = true;
             }
         }
         if has_grown {
-            self.limit(state);
+            self.limit(state, now);
         }
+        self.number.is_some()
+    }
+
+    fn begin_generation(&mut self) {
+        if self.number.is_some() {
+            self.date_watches();
+        }
+        self.generation = self.generation.wrapping_add(1);
+    }
+
+    /// An open watch is a use at each report, also if that has only changes.
+    fn date_watches(&mut self) {
+        let watched =
+            self.lookups.values_mut().filter(|row| row.generation == self.generation && row.stats.watches > 0);
+        watched.for_each(|row| row.stats.last = self.last_report);
     }
 
     /// Drops the rows beyond the limits. Current and busy ones stay.
-    fn limit(&mut self, state: &State) {
+    fn limit(&mut self, state: &State, now: Time) {
         for (lookup, row) in self.lookups.iter_mut().filter(|(_, row)| !row.is_known) {
             row.is_known =
                 lookup.service().as_str() == ALL_SERVICES || state.service(lookup.service().as_str()).is_some();
@@ -109,7 +164,9 @@ impl Host {
             let mut rows: Vec<_> = self.lookups.iter().filter(|(_, row)| row.is_known == is_known).collect();
             if rows.len() > limit {
                 rows.sort_by(|(_, one), (_, other)| {
-                    other.report.cmp(&one.report).then(other.rate.total_cmp(&one.rate))
+                    let standing = |row: &Row| (row.generation, row.stats.watches > 0);
+                    let by_rate = || other.rate(now).total_cmp(&one.rate(now));
+                    standing(other).cmp(&standing(one)).then_with(by_rate).then(other.stats.last.cmp(&one.stats.last))
                 });
                 let dropped: Vec<_> = rows[limit..].iter().map(|(lookup, _)| (*lookup).clone()).collect();
                 dropped.iter().for_each(|lookup| _ = self.lookups.remove(lookup));
@@ -167,16 +224,17 @@ impl Ledger {
 
         let key = Key::new(&report.node);
         let room = MAX_ROWS.saturating_sub(inner.rows);
+        let mut takes_changes = false;
         if report.node.len() <= NAME_BYTES && (inner.hosts.len() < MAX_HOSTS || inner.hosts.contains_key(&key)) {
             let since = before(now, Duration::from_secs(report.age.into()));
             let new = || Arc::new(Host { name: report.node.clone().into(), since, ..Host::default() });
             let host = Arc::make_mut(inner.hosts.entry(key).or_insert_with(new));
             let rows_before = host.lookups.len();
-            host.apply(report, state, room, now);
+            takes_changes = host.apply(report, state, room, now);
             let rows_after = host.lookups.len();
             inner.rows = inner.rows + rows_after - rows_before;
         }
-        Receipt { ledger: self.id, interval_ms: u32::try_from(interval_ms(state)).unwrap_or(u32::MAX) }
+        Receipt { ledger: self.id, interval_ms: u32::try_from(interval_ms(state)).unwrap_or(u32::MAX), takes_changes }
     }
 
     /// The reports so far, for questions about this state.
@@ -198,8 +256,11 @@ impl Inner {
         loop {
             let oldest = before(now, retention);
             self.hosts.retain(|_, host| host.last_report >= oldest);
-            for host in self.hosts.values_mut().filter(|host| host.lookups.values().any(|row| row.last < oldest)) {
-                Arc::make_mut(host).lookups.retain(|_, row| row.last >= oldest);
+            for host in self.hosts.values_mut().filter(|host| host.lookups.values().any(|row| row.stats.last < oldest))
+            {
+                let host = Arc::make_mut(host);
+                host.date_watches();
+                host.lookups.retain(|_, row| row.stats.last >= oldest);
             }
             self.rows = self.hosts.values().map(|host| host.lookups.len()).sum();
             if retention < RETENTION {
@@ -249,34 +310,50 @@ impl Reports<'_> {
         before(self.now, duration)
     }
 
-    /// Whether the rates in a host's last report still hold. An agent with any activity reports in every interval.
+    /// Whether the costs and the traffic in a host's last report still hold. An agent that has any reports in every interval.
     pub(crate) fn is_current(&self, host: &Host) -> bool {
         host.last_report.0 + 3 * interval_ms(self.state) as u64 >= self.now.0
     }
 
-    /// A host's lookups of one service, or of all. Those that are not in a current report have no rate and no watches.
+    /// Whether the rates and the watches of a host's lookups still hold. An agent without changes reports rarely.
+    fn are_lookups_current(&self, host: &Host) -> bool {
+        let is_quiet = || host.number.is_some() && host.last_report >= self.ago(OVERDUE) && self.is_alive(&host.name);
+        self.is_current(host) || is_quiet()
+    }
+
+    fn is_alive(&self, node: &str) -> bool {
+        self.state.node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
+    }
+
+    /// A host's lookups of one service, or of all. Those that are not current have no rate and no watches.
     pub(crate) fn lookups_of<'h>(
         &self,
         host: &'h Host,
         service: Option<&Key>,
     ) -> impl Iterator<Item = (&'h Lookup, LookupStats)> + use<'h> {
-        let is_current = self.is_current(host);
+        let is_current = self.are_lookups_current(host);
+        let now = self.now;
         let service = service.cloned();
         let rows = host.lookups.range(Lookup(service.clone().unwrap_or_default(), Interface::Dns, None)..);
         let rows =
             rows.take_while(move |(lookup, _)| service.as_ref().is_none_or(|service| lookup.service() == service));
-        rows.map(move |(lookup, row)| match is_current && row.report == host.reports {
-            true => (lookup, *row),
-            false => (lookup, LookupStats { rate: 0.0, watches: 0, ..*row }),
+        rows.map(move |(lookup, row)| {
+            let LookupStats { watches, last, .. } = row.stats;
+            let stats = match (row.generation == host.generation, is_current) {
+                (true, true) => {
+                    LookupStats { rate: row.rate(now), watches, last: if watches > 0 { now } else { last } }
+                }
+                (true, false) if watches > 0 => LookupStats { rate: 0.0, watches: 0, last: host.last_report },
+                _ => LookupStats { rate: 0.0, watches: 0, last },
+            };
+            (lookup, stats)
         })
     }
 
     pub fn coverage(&self) -> Coverage {
-        let is_alive =
-            |node: &str| self.state.node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);
         let mut reporting = Vec::new();
         let mut silent = Vec::new();
-        for node in self.state.nodes().filter(|node| is_alive(&node.name)) {
+        for node in self.state.nodes().filter(|node| self.is_alive(&node.name)) {
             let host = self.hosts.binary_search_by_key(&&node.name.key(), |(key, _)| key).map(|at| &self.hosts[at].1);
             match host.ok().filter(|host| host.last_report >= self.ago(OVERDUE)) {
                 Some(host) => reporting.push(host),

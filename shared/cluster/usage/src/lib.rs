@@ -2,8 +2,8 @@
 //!
 //! Every agent counts in a [`Usage`], and sends a [`Report`] to the leader every few seconds, outside Raft: usage
 //! changes all the time, and its loss is harmless. The leader keeps the reports in a [`Ledger`], in memory. A report
-//! has rates and ages, not increments, so it may be lost or repeated. Agents remember their own lookups, and report all
-//! of them to a new leader.
+//! has only the lookups that were used since the last one, with sums and ages from which the leader lets their rates fade. Agents
+//! remember their own lookups, and report all of them to a leader that has missed a report ([`Sequence`]).
 //!
 //! [`consumers`] and [`top`] answer an operator's questions from a ledger. Every table has a limit, whatever clients ask for.
 
@@ -11,13 +11,15 @@ pub mod consumers;
 mod counters;
 mod ledger;
 mod report;
+mod sequence;
 mod table;
 #[cfg(test)]
 mod tests;
 pub mod top;
 
 pub use self::{
-    counters::{Tally, Usage, Watching},
+    counters::{Scope, Tally, Usage, Watching},
     ledger::{Coverage, Ledger, Reports},
     report::{ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, REPORT_PATH, Receipt, Report, Traffic},
+    sequence::Sequence,
 };

@@ -1,6 +1,9 @@
 //! An agent's report to the leader, and the response. Nodes of different releases exchange these as JSON.
 
-use std::{ops::AddAssign, time::Duration};
+use std::{
+    ops::{AddAssign, Not},
+    time::Duration,
+};
 
 use lictor_registry::model::Key;
 use schemars::JsonSchema;
@@ -14,6 +17,8 @@ pub const REPORT_PATH: &str = "/v1/lictor/usage/report";
 pub const ALL_SERVICES: &str = "*";
 /// The longest time between two reports of an agent without news.
 pub const MAX_REPORT_INTERVAL: Duration = Duration::from_mins(1);
+/// The rate of lookups is an average over one to two times this duration.
+pub(crate) const LOOKUP_PERIOD: Duration = Duration::from_mins(1);
 /// How long a lookup is remembered.
 pub(crate) const RETENTION: Duration = Duration::from_hours(7 * 24);
 
@@ -103,8 +108,17 @@ pub struct Report {
     pub node: SmolStr,
     /// How long the agent has been counting, in seconds.
     pub(crate) age: u32,
-    /// The lookups of the last minutes, or all that the agent remembers.
+    /// Increases by one with each report of a process.
+    // COMPAT(0.5.0): its agents send none, and repeat all lookups that have a rate or watches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) number: Option<u32>,
+    /// Whether the lookups that it lacks are as in the previous report.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) has_only_changes: bool,
     pub(crate) lookups: Vec<LookupRow>,
+    /// For each of `lookups`, the previous period and the current one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) periods: Vec<[PeriodRow; 2]>,
     pub(crate) costs: Vec<(Spender, Cost)>,
     /// By service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -122,6 +136,10 @@ impl Report {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LookupRow(pub Lookup, pub f32, pub u32, pub u32);
 
+/// The number of lookups in a period, and the milliseconds since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PeriodRow(pub u64, pub u32);
+
 /// The response to a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename = "UsageReceipt", rename_all = "PascalCase")]
@@ -130,4 +148,7 @@ pub struct Receipt {
     pub ledger: u32,
     /// The time until the next report, which grows with the number of nodes.
     pub interval_ms: u32,
+    /// Whether the receiver has all lookups so far, so that the next report needs only changes.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub takes_changes: bool,
 }

@@ -35,9 +35,9 @@ impl<const N: usize> Counter<N> {
 
 /// The sums since a moment.
 #[derive(Clone, Copy, Debug)]
-struct Period<const N: usize> {
-    start: Instant,
-    sums: [u64; N],
+pub(crate) struct Period<const N: usize> {
+    pub start: Instant,
+    pub sums: [u64; N],
 }
 
 /// The time from the previous reading to this reading.
@@ -50,9 +50,9 @@ pub(crate) struct Interval {
 #[derive(Debug)]
 struct Entry<const N: usize> {
     counter: Arc<Counter<N>>,
-    /// The previous period and the current one. `None` until the first reading.
-    periods: Option<[Period<N>; 2]>,
     reading: Reading<N>,
+    /// Whether a report has had no room for its last change.
+    is_postponed: bool,
 }
 
 /// The state of a counter.
@@ -63,11 +63,16 @@ pub(crate) struct Reading<const N: usize> {
     pub watches: u32,
     /// The time since it was last used.
     pub idle: Duration,
+    /// The previous period and the current one. `None` until the first reading, and after its rates have faded.
+    pub periods: Option<[Period<N>; 2]>,
+    /// Whether it was used since the previous reading, or has other watches.
+    pub has_changed: bool,
+    pub has_lost_watches: bool,
 }
 
 impl<const N: usize> Reading<N> {
     fn unused_for(idle: Duration) -> Self {
-        Self { rates: [0.0; N], watches: 0, idle }
+        Self { rates: [0.0; N], watches: 0, idle, periods: None, has_changed: false, has_lost_watches: false }
     }
 
     pub fn is_active(&self) -> bool {
@@ -86,7 +91,7 @@ impl<const N: usize> Entry<N> {
     /// Takes the amounts added during the interval.
     fn read(&mut self, Interval { start, end }: Interval, period: Duration) {
         let added: [u64; N] = array::from_fn(|at| self.counter.amounts[at].swap(0, Relaxed));
-        let [previous, current] = self.periods.get_or_insert([Period { start, sums: [0; N] }; 2]);
+        let [previous, current] = self.reading.periods.get_or_insert([Period { start, sums: [0; N] }; 2]);
         current.sums = array::from_fn(|at| current.sums[at] + added[at]);
 
         let seconds = (end - previous.start).as_secs_f32().max(0.1);
@@ -98,7 +103,9 @@ impl<const N: usize> Entry<N> {
         let watches = self.counter.watches.load(Relaxed);
         let is_used = watches > 0 || added != [0; N];
         let idle = if is_used { Duration::ZERO } else { self.reading.idle + (end - start) };
-        self.reading = Reading { rates, watches, idle };
+        let has_changed = std::mem::take(&mut self.is_postponed) || added != [0; N] || watches != self.reading.watches;
+        let has_lost_watches = watches < self.reading.watches;
+        self.reading = Reading { rates, watches, idle, periods: self.reading.periods, has_changed, has_lost_watches };
     }
 }
 
@@ -150,7 +157,7 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
         let new = || {
             let amounts = array::from_fn(|_| AtomicU64::new(0));
             let counter = Arc::new(Counter { amounts, watches: AtomicU32::new(0), is_retired: AtomicBool::new(false) });
-            Entry { counter, periods: None, reading: Reading::unused_for(Duration::ZERO) }
+            Entry { counter, reading: Reading::unused_for(Duration::ZERO), is_postponed: false }
         };
         let mut entries = self.entries.write();
         entries.resting.remove(&key);
@@ -173,7 +180,7 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
         }
         all.sort_unstable_by(|(_, one), (_, other)| one.rank(other));
 
-        for (place, (key, reading)) in all.iter().enumerate() {
+        for (place, (key, reading)) in all.iter_mut().enumerate() {
             if place < kept && reading.is_active() {
                 continue;
             }
@@ -181,11 +188,23 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
             active.iter().for_each(|entry| entry.counter.is_retired.store(true, Relaxed));
             if place >= kept {
                 entries.resting.remove(key);
+                // No later reading would have the end of these watches.
+                if std::mem::take(&mut reading.watches) > 0 {
+                    reading.has_changed = true;
+                    reading.has_lost_watches = true;
+                }
             } else if active.is_some() {
                 entries.resting.insert(key.clone(), interval.end - reading.idle);
             }
         }
         all
+    }
+
+    /// Lets the next reading of this key count as changed.
+    pub fn postpone(&self, key: &K) {
+        if let Some(entry) = self.entries.write().active.get_mut(key) {
+            entry.is_postponed = true;
+        }
     }
 
     #[cfg(test)]

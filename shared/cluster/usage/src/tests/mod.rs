@@ -21,12 +21,16 @@ use crate::{
     *,
 };
 
+mod changes;
+
 const HOUR: Duration = Duration::from_hours(1);
 
 /// The host `a` runs `shop`, `b` runs `db` and `idle`, and `c` nothing. Only `a` counts.
 struct World {
     state: StateWithKeys,
+    reader: view::Reader,
     usage: Arc<Usage>,
+    sequence: Sequence,
     ledger: Ledger,
     start: Instant,
     seconds: u64,
@@ -48,17 +52,32 @@ impl World {
             state.apply(Index(state.index().0 + 1), Time(0), &command);
         }
         writer.replace(state.clone());
-        Self { state, usage: Usage::new(true, reader), ledger: Ledger::default(), start: Instant::now(), seconds: 0 }
+        Self {
+            state,
+            usage: Usage::new(true, reader.clone()),
+            reader,
+            sequence: Sequence::default(),
+            ledger: Ledger::default(),
+            start: Instant::now(),
+            seconds: 0,
+        }
     }
 
     fn now(&self) -> Time {
         Time(1_000_000_000_000 + self.seconds * 1000)
     }
 
-    fn report_after(&mut self, seconds: u64, is_whole: bool) {
+    fn take_report_after(&mut self, seconds: u64) -> Report {
         self.seconds += seconds;
-        let report = self.usage.report("a", is_whole, self.start + Duration::from_secs(self.seconds));
-        self.ledger.record(report, &self.state, self.now());
+        self.sequence.next_report(&self.usage, "a", self.start + Duration::from_secs(self.seconds))
+    }
+
+    /// Returns the number of lookups in the report.
+    fn report_after(&mut self, seconds: u64) -> usize {
+        let report = self.take_report_after(seconds);
+        let lookups = report.lookups.len();
+        self.sequence.record(self.ledger.record(report, &self.state, self.now()));
+        lookups
     }
 
     fn reports(&self) -> Reports<'_> {
@@ -81,7 +100,7 @@ fn consumers_have_rates_that_fade_and_a_last_use_that_stays() {
     let mut world = World::new();
     (0..100).for_each(|_| world.usage.count("db", Interface::Dns, None));
     let watch = world.usage.watch("Db", Interface::Grpc, None);
-    world.report_after(10, false);
+    world.report_after(10);
     assert_eq!(world.consumers("DB"), [(Interface::Dns, 10.0, 0), (Interface::Grpc, 0.0, 1)]);
     let first = world.reports().consumers("db", true);
     assert_eq!((first.consumers[0].node.as_str(), &first.consumers[0].services), ("a", &vec!["shop".to_owned()]));
@@ -90,12 +109,12 @@ fn consumers_have_rates_that_fade_and_a_last_use_that_stays() {
         (3, 1, vec!["b".into(), "c".into()])
     );
     drop(watch);
-    (0..120).for_each(|_| world.report_after(60, false));
+    (0..120).for_each(|_| _ = world.report_after(60));
     assert_eq!(world.consumers("db"), [(Interface::Dns, 0.0, 0), (Interface::Grpc, 0.0, 0)]);
     assert_eq!(world.reports().consumers("db", true).consumers[0].last_use, first.consumers[0].last_use);
     assert_eq!(world.unused(None), ["idle", "shop"]);
     assert_eq!(world.unused(Some(HOUR)), ["DB", "idle", "shop"]);
-    world.report_after(8 * 24 * 3600, false);
+    world.report_after(8 * 24 * 3600);
     assert_eq!(world.consumers("db"), []);
 }
 
@@ -103,10 +122,11 @@ fn consumers_have_rates_that_fade_and_a_last_use_that_stays() {
 fn a_new_leader_learns_the_past_from_a_whole_report() {
     let mut world = World::new();
     world.usage.count("db", Interface::Http, None);
-    (0..10).for_each(|_| world.report_after(60, false));
+    (0..10).for_each(|_| _ = world.report_after(60));
     let before = world.reports().consumers("db", true);
     world.ledger = Ledger::default();
-    world.report_after(2, true);
+    world.sequence.restart();
+    world.report_after(2);
     let after = world.reports().consumers("db", true);
     assert_eq!(
         (&after.consumers[0].last_use, after.coverage.since),
@@ -119,7 +139,7 @@ fn the_rates_of_a_silent_host_end() {
     let mut world = World::new();
     let _watch = world.usage.watch("db", Interface::Xds, None);
     world.usage.spend_write(None, "", 0);
-    world.report_after(1, false);
+    world.report_after(1);
     world.seconds += 200;
     assert_eq!(world.consumers("db"), [(Interface::Xds, 0.0, 0)]);
     let top = world.reports().top(10, true);
@@ -135,7 +155,7 @@ fn a_million_names_displace_nothing_and_take_no_memory() {
         (0..10_000).for_each(|number| world.usage.count(&format!("n{round}-{number}"), Interface::Dns, None));
         world.usage.count(if round == 99 { "db" } else { "shop" }, Interface::Dns, None);
         assert!(world.usage.unknown.len() <= MAX_UNKNOWN && world.usage.known.len() <= 2);
-        world.report_after(2, false);
+        world.report_after(2);
     }
     let missing = world.reports().missing(HOUR);
     assert!(missing.total <= MAX_UNKNOWN_ROWS, "{}", missing.total);
@@ -147,7 +167,7 @@ fn a_million_names_displace_nothing_and_take_no_memory() {
 fn a_proxy_of_all_services_consumes_each_and_hides_no_unused_one() {
     let mut world = World::new();
     let _watch = world.usage.watch(ALL_SERVICES, Interface::Xds, None);
-    world.report_after(10, false);
+    world.report_after(10);
     assert_eq!([world.consumers("idle"), world.consumers("nothing")], [vec![(Interface::Xds, 0.0, 1)], vec![]]);
     assert_eq!((world.unused(None).len(), world.reports().coverage().proxies_of_all), (3, 1));
     assert_eq!((world.reports().missing(HOUR).total, world.reports().map(None, 10).total), (0, 0));
@@ -161,7 +181,7 @@ fn the_map_names_the_services_of_the_asking_host() {
     {
         world.usage.count(service, interface, None);
     }
-    world.report_after(1, false);
+    world.report_after(1);
     let edges = |focus| {
         let edges = world.reports().map(focus, 10).edges.into_iter();
         edges
@@ -179,7 +199,7 @@ fn the_map_names_the_services_of_the_asking_host() {
 fn the_report_of_one_host_cannot_make_the_figures_infinite() {
     for rate in [3e38, -3e38, f32::INFINITY, f32::NAN] {
         let world = World::new();
-        let mut report = world.usage.report("a", false, world.start);
+        let mut report = world.usage.report("a", Scope::All, world.start);
         report.costs = vec![(Default::default(), Cost { reads: rate, writes: rate, bytes: rate }); 2];
         world.ledger.record(report, &world.state, world.now());
         let top = world.reports().top(2, true);
@@ -193,7 +213,7 @@ fn top_ranks_tokens_and_prefixes_also_if_a_client_uses_very_many() {
     let [scatterer, reader] = [1, 2].map(|id| Some(Uuid::from_u128(id)));
     (0..100).for_each(|_| world.usage.spend_read(reader, "app/config/a", 10));
     (0..1000).for_each(|number| world.usage.spend_write(scatterer, &format!("jobs/{number}/state"), 0));
-    world.report_after(10, false);
+    world.report_after(10);
     let top = world.reports().top(2, true);
     assert_eq!([top.total.reads, top.total.writes, top.total.bytes].map(f32::round), [10.0, 100.0, 100.0]);
     let tokens: Vec<_> = top.tokens.iter().map(|entry| (entry.name.parse().ok(), entry.cost.writes.round())).collect();
@@ -216,7 +236,7 @@ fn nothing_is_counted_if_it_is_switched_off() {
     let usage = Usage::new(false, view::new().1);
     let _watch = usage.watch("db", Interface::Grpc, None);
     usage.spend_write(None, "a", 1);
-    assert!(usage.report("a", true, Instant::now()).is_empty());
+    assert!(usage.report("a", Scope::All, Instant::now()).is_empty());
 }
 
 #[test]
@@ -227,13 +247,13 @@ fn the_traffic_of_a_proxy_is_shown_while_it_lasts() {
         world.usage.count_call(&service, Duration::from_millis(milliseconds));
     }
     (0..10).for_each(|_| world.usage.count_call_error(&service));
-    world.report_after(10, false);
+    world.report_after(10);
 
     let proxies = world.reports().consumers("DB", false).proxies;
     let Traffic { requests, errors, latency_ms } = proxies[0].traffic;
     assert_eq!([requests, errors, latency_ms].map(f32::round), [4.0, 1.0, 20.0]);
     assert!(world.reports().consumers("shop", false).proxies.is_empty());
 
-    (0..3).for_each(|_| world.report_after(60, false));
+    (0..3).for_each(|_| _ = world.report_after(60));
     assert!(world.reports().consumers("db", false).proxies.is_empty());
 }
