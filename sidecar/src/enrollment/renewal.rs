@@ -17,7 +17,7 @@ use lictor_net::{
     tls::{Issued, Tls, fingerprint, set_fingerprint},
 };
 use lictor_node::{rejoin, server_addresses};
-use lictor_proto::internal::Heartbeat;
+use lictor_proto::{client::Client, internal::Heartbeat};
 use lictor_registry::view::Reader;
 use parking_lot::Mutex;
 use tokio::{
@@ -27,7 +27,7 @@ use tokio::{
 
 use super::{
     Enrollment, contacts, now,
-    request::{RequestError, Requester},
+    request::{RequestError, Requester, with_time_limit},
     schedule::{Reason, Schedule},
     store,
     stored::Enrolled,
@@ -164,7 +164,8 @@ impl RenewalTask {
             }
             let reason = if is_reloaded { Some(Reason::Reload) } else { self.reason() };
             if schedule.is_due(reason, Instant::now()) {
-                let has_succeeded = self.renew(requested).await;
+                let is_needless = reason == Some(Reason::CutOff) && self.lacks_only_leader().await;
+                let has_succeeded = is_needless || self.renew(requested).await;
                 if let Some(RequestError::Ended(reason)) = &self.last_error {
                     return reason.clone();
                 }
@@ -207,6 +208,26 @@ impl RenewalTask {
 
     fn is_cut_off(&self) -> bool {
         !self.node.backend.contact().known_leader || self.node.reader.is_withheld() || !self.gossips_with_servers()
+    }
+
+    /// Whether all servers that accept connections also accept this node's certificate, have its CAs, and know no leader. Then they
+    /// have lost their quorum, and new credentials would change nothing.
+    async fn lacks_only_leader(&self) -> bool {
+        let RunningNode { config, tls, reader, servers, .. } = &self.node;
+        let servers = servers.borrow().clone();
+        if servers.is_empty() || reader.is_withheld() {
+            return false;
+        }
+
+        let client = Client::secured(tls.clone(), &config.datacenter);
+        for server in without_vacant(servers).await {
+            let Ok(heartbeat) = with_time_limit(client.describe(&server.to_string())).await else { return false };
+            if heartbeat.known_leader || Announcement::of(server, &heartbeat).differs_from(&self.current) {
+                return false;
+            }
+        }
+        tracing::debug!("the servers have no leader; keeping the certificate");
+        true
     }
 
     fn gossips_with_servers(&self) -> bool {

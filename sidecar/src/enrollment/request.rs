@@ -157,7 +157,7 @@ impl Requester<'_> {
     }
 }
 
-async fn with_time_limit<T>(response: impl Future<Output = Result<T, AskError>>) -> Result<T, AskError> {
+pub(super) async fn with_time_limit<T>(response: impl Future<Output = Result<T, AskError>>) -> Result<T, AskError> {
     let response = tokio::time::timeout(RESPONSE_LIMIT, response).await;
     response.unwrap_or_else(|_| Err(AskError::Unknown(format!("no response within {RESPONSE_LIMIT:?}"))))
 }

@@ -9,7 +9,7 @@ use super::{FIRST_PAUSE, MAX_PAUSE};
 
 /// Sidecars spread their requests over this time when all of them have the same reason. An election is shorter than half of it.
 const SPREAD: Duration = Duration::from_secs(8);
-/// The longest pause after a renewal that has not removed its reason, as during a loss of the quorum.
+/// The longest pause after an attempt that has not failed and has not removed its reason, as during a loss of the quorum.
 const MAX_USELESS_PAUSE: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

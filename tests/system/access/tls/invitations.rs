@@ -67,6 +67,23 @@ fn with_files_of(server: Agent, folder: &Path, token: &'static str) -> Agent {
     server.argument(format!("-https-port={}", ports::free())).with_token(token)
 }
 
+/// Adds a server, and waits until it votes.
+fn second_server(first: &Server) -> Agent {
+    let [written, folder] = ["it's new", "moved"].map(|name| first.agent.directory().join(name));
+    let renew = "tls cert renew -node=server-2 -existingcert=../moved/server.pem -existingkey=../moved/server-key.pem";
+    succeeded(child::command(binary::path("lictor")).args(renew.split(' ')).current_dir(&written));
+    let certificate = written.join("home-server-consul-0.pem");
+    let second = Agent::server("server-2", 0)
+        .joining([&first.agent.ports])
+        .argument(format!(r#"-hcl=tls {{ defaults {{ cert_file = "{}" }} }}"#, certificate.display()));
+    let second = with_files_of(second, &folder, first.token).started();
+    wait::until("both servers vote", LIMIT, || {
+        let peers = second.http().json("/v1/status/peers")?;
+        wait::ensure(peers.as_array().map(Vec::len) == Some(2), || peers.to_string())
+    });
+    second
+}
+
 fn give(host: &Agent, invitation: &str) {
     host.write_file("invitation.hcl", &format!("auto_config {{ invitation = \"{invitation}\" }}"));
 }
@@ -192,18 +209,7 @@ fn a_host_needs_its_invitation_only_once() {
 fn a_host_finds_the_servers_that_have_replaced_those_of_its_invitation() {
     let mut first = Server::start();
     let mut host = invited("host", &first.invite("").1).started_unsettled();
-    let [written, folder] = ["it's new", "moved"].map(|name| first.agent.directory().join(name));
-    let renew = "tls cert renew -node=server-2 -existingcert=../moved/server.pem -existingkey=../moved/server-key.pem";
-    succeeded(child::command(binary::path("lictor")).args(renew.split(' ')).current_dir(&written));
-    let certificate = written.join("home-server-consul-0.pem");
-    let second = Agent::server("server-2", 0)
-        .joining([&first.agent.ports])
-        .argument(format!(r#"-hcl=tls {{ defaults {{ cert_file = "{}" }} }}"#, certificate.display()));
-    let second = with_files_of(second, &folder, first.token).started();
-    wait::until("both servers vote", LIMIT, || {
-        let peers = second.http().json("/v1/status/peers")?;
-        wait::ensure(peers.as_array().map(Vec::len) == Some(2), || peers.to_string())
-    });
+    let second = second_server(&first);
     first.run("leave").unwrap();
     first.agent.wait_for_end();
     let file = host.data_directory().join("enrollment.json");
@@ -216,4 +222,21 @@ fn a_host_finds_the_servers_that_have_replaced_those_of_its_invitation() {
     host.terminate();
     host.start();
     wait_until_passing(&second, "host");
+}
+
+#[test]
+fn a_lost_quorum_renews_no_certificate() {
+    let first = Server::start();
+    let mut second = second_server(&first);
+    let host = invited("host", &first.invite("").1).argument("-log-level=debug").started_unsettled();
+    wait_for_dns(&host, "host");
+    let start = host.log().len();
+
+    second.kill();
+    let log = wait::until("the host has decided about its certificate", LIMIT, || {
+        let log = host.log().split_off(start);
+        let has_decided = log.contains("keeping the certificate") || log.contains("certificate renewed");
+        if has_decided { Ok(log) } else { Err(log) }
+    });
+    assert!(!log.contains("certificate renewed"), "{log}");
 }
