@@ -28,7 +28,7 @@ pub fn shorten_send_queue(socket: &TcpStream) {
     drop(sockets::limit_unsent_bytes(&SockRef::from(socket), UNSENT_BYTES));
 }
 
-/// A connection that notes the signs of its peer's life.
+/// A connection for h2, which notes the signs of its peer's life.
 pub struct Link<S> {
     stream: S,
     signs: Signs,
@@ -137,15 +137,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for Link<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Link<S> {
-    /// Completes a blocked flush. TLS would take a further write into its buffer, which would look like progress.
-    fn poll_flushed(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.is_flushing { self.poll_flush(cx) } else { Poll::Ready(Ok(())) }
+    /// Completes the last flush. TLS would take a further write into its buffer, which would look like progress.
+    fn poll_flushed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.is_flushing {
+            return Poll::Ready(Ok(()));
+        }
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.is_flushing = flushed.is_pending();
+        self.note_write(cx, flushed)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Link<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.as_mut().poll_flushed(cx))?;
+        ready!(self.poll_flushed(cx))?;
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.note_write(cx, written)
     }
@@ -155,7 +160,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Link<S> {
         cx: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.as_mut().poll_flushed(cx))?;
+        ready!(self.poll_flushed(cx))?;
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, pieces);
         self.note_write(cx, written)
     }
@@ -164,10 +169,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Link<S> {
         self.stream.is_write_vectored()
     }
 
+    /// Does not wait, because h2 would then keep sending data ahead of the answer to a ping. h2 flushes again whenever it is woken.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.is_flushing = flushed.is_pending();
-        self.note_write(cx, flushed)
+        self.is_flushing = true;
+        match self.poll_flushed(cx) {
+            Poll::Pending => Poll::Ready(Ok(())),
+            flushed => flushed,
+        }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

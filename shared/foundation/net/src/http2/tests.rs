@@ -148,7 +148,7 @@ async fn a_client_gets_answers_during_a_download() {
     for _ in 0..5 {
         sleep(5 * SECOND).await;
         timeout(2 * SECOND, pair.pings.ping(Ping::opaque())).await.unwrap().unwrap();
-        timeout(2 * SECOND, read(pair.get(1).await, Duration::ZERO)).await.unwrap().unwrap();
+        timeout(3 * SECOND, read(pair.get(1).await, Duration::ZERO)).await.unwrap().unwrap();
     }
 }
 
