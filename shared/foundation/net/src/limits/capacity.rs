@@ -157,15 +157,21 @@ impl Pool {
         let Bounds { total, share, is_total_of_budget, is_share_of_budget } =
             self.bounds(claimant, account.used - held, waits);
 
-        if account.used.saturating_add(amount) > total {
+        let grown = Account {
+            used: account.used.saturating_add(amount),
+            waiting: account.waiting.saturating_add(if waits { amount } else { 0 }),
+        };
+        // A small budget can lower a share below what its client holds. The reserve stays open to that client.
+        let fits_reserve = || !waits && self.backing.is_some_and(|backing| backing.fits_reserve(grown));
+
+        if grown.used > total && !(is_total_of_budget && fits_reserve()) {
             return Err(Exhausted { limit, maximum: total, is_of_budget: is_total_of_budget, is_of_client: false });
         }
-        if held + amount > share {
+        if held + amount > share && !(is_share_of_budget && fits_reserve()) {
             let limit = if is_share_of_budget { limit } else { limit.of_client() };
             return Err(Exhausted { limit, maximum: share, is_of_budget: is_share_of_budget, is_of_client: true });
         }
 
-        let grown = Account { used: account.used + amount, waiting: account.waiting + if waits { amount } else { 0 } };
         if let Err(maximum) = self.draw(account, grown) {
             return Err(Exhausted { limit, maximum, is_of_budget: true, is_of_client: false });
         }
@@ -194,7 +200,7 @@ impl Pool {
         let affordable = self.backing.map_or(usize::MAX, |backing| backing.budget.per_pool() / backing.unit_bytes);
 
         let total = configured.min(affordable);
-        let share = self.per_client.min(fair_share(total - used_by_others));
+        let share = self.per_client.min(fair_share(total.saturating_sub(used_by_others)));
         Bounds {
             total: usable(total),
             share: usable(share),
@@ -229,6 +235,10 @@ impl Backing {
     /// The bytes that an account takes from the shared part of the budget.
     fn shared_bytes(self, account: Account) -> usize {
         account.waiting * self.unit_bytes + self.short_bytes(account).saturating_sub(self.budget.reserve)
+    }
+
+    fn fits_reserve(self, account: Account) -> bool {
+        account.used - account.waiting <= self.budget.reserve / self.unit_bytes
     }
 
     fn short_bytes(self, account: Account) -> usize {
@@ -269,7 +279,7 @@ impl Lease {
         self.amount
     }
 
-    /// The most by which it can grow now.
+    /// By how much it can certainly grow now.
     pub fn room(&self) -> usize {
         self.pool.room(self.claimant, self.waits)
     }
