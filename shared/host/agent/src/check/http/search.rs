@@ -17,8 +17,8 @@ use tokio::{
 const SLICE_STEPS: usize = 1 << 20;
 /// The slices that a search gets in the first queue.
 const ORDINARY_SLICES: usize = 4;
-/// The limit of a search: 512 steps for each byte of the longest body.
-const MAX_SLICES: usize = 128;
+/// The limit of a search: 768 steps for each byte of the longest body.
+const MAX_SLICES: usize = 192;
 /// After a slice, the second queue pauses this many times as long.
 const PAUSE_FACTOR: u32 = 4;
 
