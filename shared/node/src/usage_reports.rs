@@ -56,7 +56,7 @@ impl Reporter {
                     interval =
                         Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, MAX_REPORT_INTERVAL);
                     failures = 0;
-                    due = now + MAX_REPORT_INTERVAL - interval;
+                    due = now + self.usage.max_report_interval().saturating_sub(interval);
                     last_was_empty = report.is_empty();
                 }
                 Err(error) => {

@@ -12,7 +12,7 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use crate::{
-    ALL_SERVICES, Cost, Interface, Report, Traffic,
+    ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, Report, Traffic,
     report::{LOOKUP_PERIOD, Lookup, LookupRow, PeriodRow, RETENTION, Spender},
     table::{Counter, Interval, Period, Reading, Table},
 };
@@ -32,6 +32,8 @@ pub(crate) const REPORTED_SPENDERS: usize = 64;
 pub(crate) const MAX_PROXIED: usize = 1024;
 /// The longest key prefix, in bytes.
 pub(crate) const PREFIX_BYTES: usize = 128;
+/// The longest time between two reports while a lookup has a rate or watches.
+const ACTIVE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The period of costs.
 const COST_PERIOD: Duration = Duration::from_secs(15);
 
@@ -143,6 +145,12 @@ impl Usage {
             let counter = spenders.into_iter().find_map(|own| self.costs.get(&own).or_else(|| self.costs.insert(own)));
             counter.unwrap_or_else(|| self.costs.insert_anyway(Spender::default())).add(amounts);
         }
+    }
+
+    /// The longest time until the next report, even without changes. Only a report shows that the leader has restarted, and lacks
+    /// the rates and the watches of this agent.
+    pub fn max_report_interval(&self) -> Duration {
+        if self.known.has_active() || self.unknown.has_active() { ACTIVE_REPORT_INTERVAL } else { MAX_REPORT_INTERVAL }
     }
 
     /// Reads the counters.

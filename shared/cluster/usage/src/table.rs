@@ -200,6 +200,11 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
         all
     }
 
+    /// Whether any key has a rate or watches.
+    pub fn has_active(&self) -> bool {
+        !self.entries.read().active.is_empty()
+    }
+
     /// Lets the next reading of this key count as changed.
     pub fn postpone(&self, key: &K) {
         if let Some(entry) = self.entries.write().active.get_mut(key) {

@@ -26,7 +26,9 @@ fn five_thousand_lookups_are_sent_once() {
     world.report_after(2);
     (0..5000).for_each(|token| world.usage.count("db", Interface::Http, Some(Uuid::from_u128(token))));
     assert_eq!(world.report_after(2), 5000);
+    assert!(world.usage.max_report_interval() < MAX_REPORT_INTERVAL);
     assert!((0..70).all(|_| world.take_report_after(2).is_empty()));
+    assert_eq!(world.usage.max_report_interval(), MAX_REPORT_INTERVAL);
     assert_eq!(world.report_after(2), 0);
     assert_eq!(world.consumers("db"), [(Interface::Http, 0.0, 0); 5000]);
 }
