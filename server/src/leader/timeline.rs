@@ -1,6 +1,10 @@
 //! The leader's duties for the timeline: it applies its settings, and lets old entries expire.
 
-use std::{iter, sync::Arc, time::Duration};
+use std::{
+    iter,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use lictor_base::{tasks::Tasks, ticks::next_tick, time::Time};
 use lictor_config::Config;
@@ -79,6 +83,7 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
 /// Makes room on the leader's disk. A deletion moves its values to the timeline, so it frees nothing until they expire.
 /// A disk that other programs have filled costs no entries.
 fn early_expiry(state: &StateWithKeys, retention: Retention, raft: &RaftNode) -> Option<TimelineCommand> {
+    static WARNING: Once = Once::new();
     let now = Time::now();
     let is_filled_by_others = raft.disk_nearly_full_since().is_some() && !raft.database_fills_disk();
     let expiry = if raft.lacks_room_for_commit() && !is_filled_by_others {
@@ -92,7 +97,7 @@ fn early_expiry(state: &StateWithKeys, retention: Retention, raft: &RaftNode) ->
     } else {
         return None;
     };
-    tracing::warn!("the disk has no room for the history; its oldest entries expire early");
+    WARNING.call_once(|| tracing::warn!("the disk has no room for the history; its oldest entries expire early"));
     Some(expiry)
 }
 

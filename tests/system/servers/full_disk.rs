@@ -241,8 +241,9 @@ fn the_history_gives_way_on_a_small_disk() {
     let agent = Agent::server("server-1", 1);
     mount(&agent.data_directory());
     let agent = agent.started();
-    for _ in 0..2 * DISK_BYTES / VALUE_BYTES {
-        wait::until("there is room", LIMIT, || agent.http().require("PUT", "/v1/kv/key", &vec![7; VALUE_BYTES]));
+    for number in 0..2 * DISK_BYTES / VALUE_BYTES {
+        let value = vec![number as u8; VALUE_BYTES];
+        wait::until("there is room", LIMIT, || agent.http().require("PUT", "/v1/kv/key", &value));
     }
     let history = agent.http().json("/v1/lictor/history/keys/key?limit=5").unwrap();
     assert_eq!(history["Entries"].as_array().map(Vec::len), Some(5));

@@ -31,8 +31,6 @@ const BYTES_PER_PROPOSED_KIB: u64 = (1 + 2 * BYTES_PER_RECORD_BYTE) << 10;
 const BYTES_PER_ENTRY: u64 = 4 << 10;
 /// A disk with this many free bytes is measured only at every tenth step.
 const AMPLE_BYTES: u64 = 8 << 30;
-/// How long a write waits for a commit that makes room.
-const ROOM_LIMIT: Duration = Duration::from_secs(5);
 /// The size of the largest value of a lock that a nearly full disk takes, in bytes.
 const LOCK_VALUE_BYTES: usize = 1 << 10;
 
@@ -60,15 +58,18 @@ impl DiskRoom {
         self.measurement.lock().map(|measurement| measurement.disk)
     }
 
-    /// Returns when the disk has room for commands that [add data](adds_data).
-    pub async fn wait(&self) -> Result<(), ProposeError> {
+    /// Returns when the disk has room for commands that [add data](adds_data). Waits up to `limit` for a commit in progress.
+    pub async fn wait(&self, limit: Duration) -> Result<(), ProposeError> {
         let mut deadline = None;
         loop {
             let measurement = *self.measurement.lock();
             let Some(measurement) = measurement.filter(|measurement| measurement.credit == 0) else { return Ok(()) };
-            let now = Instant::now();
-            if measurement.nearly_full_since.is_some() || now >= *deadline.get_or_insert(now + ROOM_LIMIT) {
+            if measurement.nearly_full_since.is_some() {
                 return Err(ProposeError::DiskFull { free_mib: measurement.disk.free >> 20 });
+            }
+            let now = Instant::now();
+            if now >= *deadline.get_or_insert(now + limit) {
+                return Err(ProposeError::TimedOut(limit));
             }
             self.outdated.notify_one();
             sleep(ROOM_PAUSE).await;

@@ -49,7 +49,8 @@ impl RaftNode {
         commands: Vec<Command>,
         awaited_at: AwaitedAt,
     ) -> Vec<Result<Written, ProposeError>> {
-        let room = if commands.iter().any(adds_data) { self.inner.disk.wait().await } else { Ok(()) };
+        let limit = self.inner.settings.propose_limit;
+        let room = if commands.iter().any(adds_data) { self.inner.disk.wait(limit).await } else { Ok(()) };
         let now = environment::now();
         let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();

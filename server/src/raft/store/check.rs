@@ -8,22 +8,21 @@
 //! ([`super::catch_damage`]).
 
 use std::{
-    io, mem,
+    io,
     ops::Bound,
     sync::Arc,
     thread::{self, JoinHandle},
 };
 
-use parking_lot::Mutex;
 use redb::{BackendError, Builder, ConcurrencyMode, ReadTransaction, StorageBackend};
 
-use super::{Failure, OpenDatabase, ReaderGuard, file::HEADER_BYTES, free_pages::Pages};
+use super::{Failure, OpenDatabase, ReaderGuard, file::HEADER_BYTES};
 use crate::raft::log::disk::Segment;
 
 /// The size of the largest file that is verified before the start, in bytes.
 pub(super) const MAX_BYTES_AT_START: u64 = 256 << 20;
 /// The memory for pages, in bytes. Each is read once.
-const CACHE_BYTES: usize = 1 << 20;
+pub(super) const CACHE_BYTES: usize = 1 << 20;
 
 /// The verification of one version of the database.
 pub(super) struct Check {
@@ -39,11 +38,7 @@ impl Check {
         let pages = database.read()?;
         let mut header = vec![0; HEADER_BYTES];
         segment.read_at(0, &mut header)?;
-        Ok(Self {
-            file: CheckedFile { header, segment, read: Arc::default() },
-            database: database.clone(),
-            _pages: pages,
-        })
+        Ok(Self { file: CheckedFile { header, segment }, database: database.clone(), _pages: pages })
     }
 
     /// Runs the check on a new thread, and ends the server if the database is damaged.
@@ -57,15 +52,13 @@ impl Check {
         thread::Builder::new().name("check-state".into()).spawn(check)
     }
 
-    /// Returns the pages of the version.
-    pub fn run(self) -> Result<Pages, Failure> {
-        let read = self.file.read.clone();
+    pub fn run(self) -> Result<(), Failure> {
         let mut builder = Builder::new();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
         // The other modes expect that nothing writes to the file.
         builder.set_concurrency_mode(ConcurrencyMode::SingleWriter);
         builder.open_read_only_with_backend(self.file)?;
-        Ok(mem::take(&mut read.lock()))
+        Ok(())
     }
 }
 
@@ -74,7 +67,6 @@ impl Check {
 struct CheckedFile {
     header: Vec<u8>,
     segment: Arc<dyn Segment>,
-    read: Arc<Mutex<Pages>>,
 }
 
 impl StorageBackend for CheckedFile {
@@ -88,7 +80,6 @@ impl StorageBackend for CheckedFile {
             Some(header) => out.copy_from_slice(header),
             None => self.segment.read_at(offset, out)?,
         }
-        self.read.lock().insert(offset, out.len());
         Ok(())
     }
 

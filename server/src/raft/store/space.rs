@@ -66,7 +66,7 @@ impl Drop for ChangeGuard {
 /// The attempts to return space.
 #[derive(Default)]
 pub(super) struct Attempts {
-    /// The verification after the start, whose pages an attempt would free.
+    /// The verification after the start. An attempt waits for it, because redb trusts the file.
     pub check: Option<JoinHandle<()>>,
     /// The number of changes at the last attempt.
     changes: Option<u64>,
@@ -140,7 +140,12 @@ impl StateStore {
 
             let mut stored = self.stored.lock();
             let bytes = self.segment.allocated()?;
-            tracing::debug!(former_bytes = allocated, bytes, "returned the free space of the database");
+            tracing::debug!(
+                is_punched,
+                former_bytes = allocated,
+                bytes,
+                "tried to return the free space of the database"
+            );
             // A file system with large blocks keeps some free pages. Another attempt would not gain those either.
             if is_punched && self.changes.count() == changes {
                 self.used_bytes.store(bytes as i64, Ordering::Relaxed);

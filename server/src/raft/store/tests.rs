@@ -325,22 +325,15 @@ fn space_returns_beside_commits() {
     let database = store.database.lock().clone().unwrap();
     let mut state = with_keys(&stored(50), 0..5000);
     store.commit(state.clone()).unwrap();
-    let mut successes = 0;
-    for round in 0..50 {
-        state = with_keys(&state, (round..5000).step_by(50));
-        *store.written_pages.lock() = Pages::default();
-        std::thread::scope(|scope| {
-            let punched = scope.spawn(|| store.punch_free_pages(&database).unwrap());
-            // The first commit of the other thread has written by then.
-            while store.written_pages.lock().count() == 0 && !punched.is_finished() {
-                std::thread::yield_now();
-            }
+    for round in 0..5 {
+        let survey = store.begin_survey(&database).unwrap();
+        // These commits reuse free pages, and free some that the survey has yet to read.
+        for step in [7, 50, 900] {
+            state = with_keys(&state, (5000 * round..5000 * (round + 2)).step_by(step));
             store.commit(state.clone()).unwrap();
-            successes += usize::from(punched.join().unwrap());
-        });
-        Check::begin(&database, segment.clone()).unwrap().run().unwrap();
+        }
+        assert!(store.finish_survey(&database, survey).unwrap(), "round {round}");
     }
-    assert!(successes > 0);
     drop((database, store));
     assert_same(&on(segment).unwrap().1, &state);
 }
