@@ -89,7 +89,8 @@ impl Machine {
         let mut machine = Self {
             applied: meta.last_log_id,
             membership: meta.last_membership,
-            stored_keys: store.keys_version(),
+            // The version at which the store was opened.
+            stored_keys: 0,
             epochs: Epochs::after(&state),
             state,
             view,

@@ -22,7 +22,7 @@ use crate::raft::reserve;
 const MIN_GAIN_BYTES: u64 = 16 << 20;
 /// The least time between two attempts, and its least ratio to their duration, unless the disk lacks room.
 const PAUSE: Duration = Duration::from_secs(5);
-const PAUSE_FACTOR: u32 = 10;
+const PAUSE_FACTOR: u32 = 2;
 /// The time between two looks at the readers of old versions.
 const READER_PAUSE: Duration = Duration::from_millis(250);
 /// The most bytes in pages for each byte of a record, as a rule: pages are half full, and large ones are powers of two.
