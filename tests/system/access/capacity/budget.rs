@@ -1,6 +1,6 @@
 //! What does not fit into a sidecar's memory budget is refused with the name of the setting.
 
-use std::path::Path;
+use std::{path::Path, thread};
 
 use lictor_client::{Config, Keys};
 use lictor_tests::{agent::Agent, binary, cluster::Cluster, former, wait};
@@ -66,4 +66,23 @@ fn a_sidecar_stops_at_its_bound_beside_a_server_of_the_former_release() {
     let Some(former) = former::find() else { return };
     let (cluster, sidecar) = cluster_with_folders(&former);
     assert_only_the_small_folder_is_watched(&sidecar.started(), cluster.files().token());
+}
+
+#[test]
+fn one_change_answers_more_blocking_queries_than_fit_at_once() {
+    const KEY: &str = "/v1/kv/large/0";
+    let (cluster, sidecar) = cluster_with_folders(&binary::path("lictor"));
+    let sidecar = sidecar.started();
+    let client = sidecar.http();
+    let before = wait::until("the sidecar reads keys", WITHIN, || client.require("GET", KEY, b""));
+    let query = format!("{KEY}?index={}", before.header("X-Consul-Index").unwrap());
+
+    // Together they have twice the client's share.
+    thread::scope(|scope| {
+        let queries: Vec<_> = (0..20).map(|_| scope.spawn(|| client.require("GET", &query, b""))).collect();
+        cluster.servers[0].http().require("PUT", KEY, &vec![8; 400_000]).unwrap();
+        for query in queries {
+            assert_ne!(query.join().unwrap().unwrap().header("X-Consul-Index"), before.header("X-Consul-Index"));
+        }
+    });
 }

@@ -188,7 +188,9 @@ impl Pool {
     }
 
     fn room(&self, claimant: Claimant, waits: bool) -> usize {
-        let (account, held) = self.ledger.lock().of(claimant);
+        // The lock keeps the account in step with what the budget has recorded for it.
+        let ledger = self.ledger.lock();
+        let (account, held) = ledger.of(claimant);
         let bounds = self.bounds(claimant, account.used - held, waits);
         let in_pool = bounds.total.saturating_sub(account.used).min(bounds.share.saturating_sub(held));
         self.backing.map_or(in_pool, |backing| in_pool.min(backing.room(account, waits)))

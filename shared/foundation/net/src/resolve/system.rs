@@ -4,17 +4,20 @@
 use std::{
     io,
     net::{IpAddr, ToSocketAddrs},
+    pin::pin,
     time::Duration,
 };
 
 use lictor_base::tasks::{ThreadError, detached};
 use lictor_sys::resolver::is_unknown_name;
-use tokio::sync::Semaphore;
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 
 use super::{MAX_RECORDS, ResolveError};
 use crate::shortages::{note_refusal, timeout, waiting};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// A longer wait for a thread counts against the timeout of a check. Otherwise a resolver that hangs would keep a dead service passing.
+const MAX_EXCUSED_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) static DEFAULT: Threads = Threads { permits: Semaphore::const_new(32), name_has_failed: false };
 /// For names that the name servers have not answered, which would otherwise occupy all threads.
@@ -31,9 +34,7 @@ impl Threads {
     pub async fn lookup(&'static self, name: &str) -> Result<Vec<IpAddr>, ResolveError> {
         let name = name.to_owned();
         let found = async {
-            let acquire = self.permits.acquire();
-            let permit = if self.name_has_failed { acquire.await } else { waiting(acquire).await };
-            let permit = permit.map_err(io::Error::other)?;
+            let permit = self.permit().await.map_err(io::Error::other)?;
             let resolve = move || {
                 let _permit = permit;
                 (name.as_str(), 0).to_socket_addrs()
@@ -50,6 +51,16 @@ impl Threads {
             Err(error) => Err(error.into()),
         }
     }
+
+    async fn permit(&'static self) -> Result<SemaphorePermit<'static>, AcquireError> {
+        let mut acquire = pin!(self.permits.acquire());
+        if !self.name_has_failed
+            && let Ok(permit) = waiting(tokio::time::timeout(MAX_EXCUSED_WAIT, &mut acquire)).await
+        {
+            return permit;
+        }
+        acquire.await
+    }
 }
 
 #[cfg(test)]
@@ -62,8 +73,11 @@ mod tests {
         static OCCUPIED: Threads = Threads { permits: Semaphore::const_new(0), name_has_failed: false };
         assert!(matches!(OCCUPIED.lookup("127.1").await, Err(ResolveError::Timeout)));
 
+        let hanging = tokio::time::timeout(2 * MAX_EXCUSED_WAIT, observe(OCCUPIED.lookup("127.1"))).await;
+        assert!(matches!(hanging, Ok((Err(ResolveError::Timeout), None))));
+
         let mut check = Box::pin(observe(timeout(TIMEOUT, OCCUPIED.lookup("127.1"))));
-        assert!(tokio::time::timeout(100 * TIMEOUT, &mut check).await.is_err());
+        assert!(tokio::time::timeout(5 * TIMEOUT, &mut check).await.is_err());
         tokio::time::resume();
         OCCUPIED.permits.add_permits(1);
         assert_eq!(check.await.0.unwrap().unwrap(), [IpAddr::from([127, 0, 0, 1])]);

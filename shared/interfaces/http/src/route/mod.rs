@@ -3,18 +3,22 @@
 
 pub(crate) mod metrics;
 
-use std::{collections::HashMap, net::IpAddr, sync::Arc};
+use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
 use lictor_acl::{AuthenticatedCaller, Credential};
 use lictor_backend::{BackendError, ByteStream};
-use lictor_base::query::{Query, decode_path};
+use lictor_base::{
+    backoff::Backoff,
+    query::{Query, decode_path},
+};
 use lictor_net::limits::Claimant;
 use lictor_reads::Freshness;
 use lictor_registry::{model::timeline::Sender, state::Topic};
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -26,6 +30,9 @@ use super::{
     read, remote, scans, tenants,
 };
 use crate::{cache::response_cache::ResponseCache, handlers::mesh};
+
+/// How long the response of a blocking query waits for room in its client's memory.
+const TURN_LIMIT: Duration = Duration::from_secs(5);
 
 /// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,10 +132,29 @@ pub(super) async fn handle(context: &Context, mut request: Request) -> Result<An
     let answered = execute(context, &mut request).await;
     let answer = answered.map_err(|failure| adapt_to_version(context, &request, failure))?;
     // A write has happened by now, so its response is never refused.
-    if request.method == Method::GET {
-        context.memory.response(request.origin, request.claimant, answer)
-    } else {
-        Ok(answer)
+    if request.method != Method::GET {
+        return Ok(answer);
+    }
+
+    match context.memory.response(request.origin, request.claimant, answer) {
+        Err(refusal) if is_blocking(&request) => {
+            let repeated = Box::pin(timeout(TURN_LIMIT, repeat_until_it_fits(context, &mut request)));
+            repeated.await.unwrap_or(Err(refusal))
+        }
+        counted => counted,
+    }
+}
+
+/// One change answers all its blocking queries at once. Those without room wait for the others, and hold no response meanwhile.
+async fn repeat_until_it_fits(context: &Context, request: &mut Request) -> Result<Answer, Failure> {
+    let mut backoff = Backoff::new(TURN_LIMIT / 100, TURN_LIMIT / 10);
+    loop {
+        sleep(backoff.pause().mul_f64(rand::random())).await;
+        let answered = execute(context, request).await;
+        let answer = answered.map_err(|failure| adapt_to_version(context, request, failure))?;
+        if let Ok(answer) = context.memory.response(request.origin, request.claimant, answer) {
+            return Ok(answer);
+        }
     }
 }
 
