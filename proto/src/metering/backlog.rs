@@ -16,13 +16,12 @@ use tokio::{
 
 use super::{PREFIX_BYTES, SMALL_MESSAGE_BYTES};
 
-/// How long the first message of a client's queue waits. Stalled streams of applications are reset before that.
+/// How long the first message of a connection's queue waits. Stalled streams of applications are reset before that.
 const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// The unsent messages of a port.
 pub struct Backlog {
-    /// Their bytes. Only claimants that have any have an entry.
-    unsent: Mutex<HashMap<Claimant, usize>>,
+    unsent: Mutex<Unsent>,
     sent: Notify,
     turns: Turns,
 }
@@ -31,6 +30,14 @@ impl Default for Backlog {
     fn default() -> Self {
         Self { unsent: Mutex::default(), sent: Notify::new(), turns: Turns::new(Semaphore::MAX_PERMITS, 1) }
     }
+}
+
+/// The bytes of unsent messages.
+#[derive(Default)]
+struct Unsent {
+    total: usize,
+    /// For each client and each connection that has any.
+    by_party: HashMap<Claimant, usize>,
 }
 
 /// The party for which the messages of a call count.
@@ -62,16 +69,13 @@ impl Share {
     /// # Errors
     /// The message does not fit, although no other one is unsent, or after [`WAIT_LIMIT`].
     pub async fn room(&self, bytes: usize) -> Result<Room, Exhausted> {
-        // The connections of a client take turns, so a program that does not read delays its neighbours only once.
-        let _of_connection = self.backlog.turns.wait(self.claimant.part(self.remote)).await;
-        let _of_client = self.backlog.turns.wait(self.claimant).await;
-
+        let _turn = self.backlog.turns.wait(self.connection()).await;
         let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let sent = self.backlog.sent.notified();
             {
                 let mut unsent = self.backlog.unsent.lock();
-                if self.admits(&unsent, bytes) || unsent.is_empty() || Instant::now() >= deadline {
+                if self.admits(&unsent, bytes) || unsent.total == 0 || Instant::now() >= deadline {
                     return self.take(&mut unsent, bytes);
                 }
             }
@@ -80,23 +84,34 @@ impl Share {
         }
     }
 
-    /// Several messages take at most a third of what the client's calls leave of its share. A single one may take all.
-    fn admits(&self, unsent: &HashMap<Claimant, usize>, bytes: usize) -> bool {
-        let free = self.empty_lease().room();
-        match unsent.get(&self.claimant) {
-            None => bytes <= free,
-            Some(own) => own + bytes <= free / 2,
+    fn connection(&self) -> Claimant {
+        self.claimant.part(self.remote)
+    }
+
+    /// Unsent messages take at most a third of what the calls leave, both of a client's share and of the total. The first message of
+    /// each connection may use a second third, so a program that does not read delays no neighbour. A single message may take all.
+    fn admits(&self, unsent: &Unsent, bytes: usize) -> bool {
+        let is_first = !unsent.by_party.contains_key(&self.connection());
+        let fits = |used: usize, claimant| {
+            let free = self.capacity.waiting_lease(claimant).room();
+            let limit = if is_first { free.saturating_mul(2) } else { free / 2 };
+            bytes <= free && (used == 0 || used + bytes <= limit)
+        };
+
+        let of_client = unsent.by_party.get(&self.claimant).copied().unwrap_or_default();
+        // The agent holds nothing here, so its room is what all clients leave.
+        fits(of_client, self.claimant) && fits(unsent.total, Claimant::AGENT)
+    }
+
+    fn take(&self, unsent: &mut Unsent, bytes: usize) -> Result<Room, Exhausted> {
+        // Only a single message may use the room of short calls, which keeps a sidecar's stream going at a full server.
+        let lease = self.capacity.take_for(self.claimant, bytes, self.waits || unsent.total > 0)?;
+        let parties = [self.claimant, self.connection()];
+        unsent.total += bytes;
+        for party in parties {
+            *unsent.by_party.entry(party).or_default() += bytes;
         }
-    }
-
-    fn take(&self, unsent: &mut HashMap<Claimant, usize>, bytes: usize) -> Result<Room, Exhausted> {
-        let lease = self.capacity.take_for(self.claimant, bytes, self.waits)?;
-        *unsent.entry(self.claimant).or_default() += bytes;
-        Ok(Room(Some(Reservation { backlog: self.backlog.clone(), claimant: self.claimant, lease })))
-    }
-
-    fn empty_lease(&self) -> Lease {
-        if self.waits { self.capacity.waiting_lease(self.claimant) } else { self.capacity.empty_lease(self.claimant) }
+        Ok(Room(Some(Reservation { backlog: self.backlog.clone(), parties, lease })))
     }
 }
 
@@ -107,7 +122,7 @@ pub struct Room(Option<Reservation>);
 
 struct Reservation {
     backlog: Arc<Backlog>,
-    claimant: Claimant,
+    parties: [Claimant; 2],
     lease: Lease,
 }
 
@@ -134,9 +149,12 @@ impl Room {
 impl Drop for Reservation {
     fn drop(&mut self) {
         let mut unsent = self.backlog.unsent.lock();
-        let left = unsent.remove(&self.claimant).unwrap_or_default() - self.lease.amount();
-        if left > 0 {
-            unsent.insert(self.claimant, left);
+        unsent.total -= self.lease.amount();
+        for party in self.parties {
+            let left = unsent.by_party.remove(&party).unwrap_or_default() - self.lease.amount();
+            if left > 0 {
+                unsent.by_party.insert(party, left);
+            }
         }
         // The streams that wake must find the room. Lowering a lease never fails.
         let _ = self.lease.resize(0);
@@ -176,7 +194,7 @@ pub(super) fn keeping(bytes: impl AsRef<[u8]> + Send + 'static, guard: impl Send
 mod tests {
     use std::iter::from_fn;
 
-    use futures_util::future::join_all;
+    use futures_util::{FutureExt, future::join_all};
     use lictor_telemetry::metrics::ExceededLimit;
     use tokio::time::sleep;
 
@@ -204,7 +222,7 @@ mod tests {
             sleep(Duration::from_secs(1)).await;
         };
         join_all((0..2000).map(|_| send())).await;
-        assert_eq!((share.capacity.used(), share.backlog.unsent.lock().len()), (0, 0));
+        assert_eq!((share.capacity.used(), share.backlog.unsent.lock().by_party.len()), (0, 0));
     }
 
     #[tokio::test(start_paused = true)]
@@ -228,29 +246,32 @@ mod tests {
             assert!(refusal.to_string().contains("limits.request_memory_per_client"), "{refusal}");
             assert_eq!(began.elapsed(), wait);
         }
-        assert!(share.room_if_free(SHARE).is_some());
+        assert!(share.room_if_free(SHARE * 3 / 4).is_some());
+    }
+
+    fn neighbour(of: &Share, claimant: Claimant) -> Share {
+        let remote = Some(([127, 0, 0, 1], 1).into());
+        Share { backlog: of.backlog.clone(), capacity: of.capacity.clone(), claimant, remote, waits: false }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_does_not_read_delays_another_only_once() {
-        let stalled = Arc::new(share());
-        let held: Vec<Room> = from_fn(|| stalled.room_if_free(MESSAGE)).collect();
-        for stalled in std::iter::repeat_n(stalled.clone(), 100) {
-            tokio::spawn(async move {
-                let _room = stalled.room(MESSAGE).await;
-                sleep(WAIT_LIMIT).await;
-            });
-        }
-        tokio::spawn(async move {
-            sleep(Duration::from_secs(20)).await;
-            drop(held);
-        });
-        sleep(Duration::from_secs(1)).await;
+    async fn a_connection_that_does_not_read_delays_no_other() {
+        let stalled = share();
+        let _held: Vec<Room> = from_fn(|| stalled.room_if_free(MESSAGE)).collect();
+        let mut waiting = Box::pin(stalled.room(MESSAGE));
+        assert!((&mut waiting).now_or_never().is_none());
 
-        let remote = Some(([127, 0, 0, 1], 1).into());
-        let sound = Share { backlog: stalled.backlog.clone(), capacity: stalled.capacity.clone(), remote, ..share() };
-        let began = Instant::now();
-        drop(sound.room(MESSAGE).await.unwrap());
-        assert_eq!(began.elapsed().as_secs(), 19);
+        let sound = neighbour(&stalled, stalled.claimant);
+        for _ in 0..3 {
+            assert!(sound.room(2 * MESSAGE).now_or_never().is_some_and(|room| room.is_ok()));
+        }
+    }
+
+    #[test]
+    fn the_messages_of_many_clients_leave_room_for_calls() {
+        let first = share();
+        let send = |number| neighbour(&first, first.claimant.part(("client", number))).room_if_free(MESSAGE);
+        let held: Vec<Room> = (0..1000).filter_map(send).collect();
+        assert!(held.len() > 1 && first.capacity.take(first.claimant, SHARE).is_ok(), "{} messages", held.len());
     }
 }

@@ -41,8 +41,8 @@ pub enum Content {
 pub struct Client {
     address: Ipv4Addr,
     roots: RootCertStore,
-    /// Whether it takes the bodies of responses.
-    reads: bool,
+    /// The bytes that it takes of the body of each response.
+    window: u32,
     held: Vec<Box<dyn Any>>,
     responses: Vec<ResponseFuture>,
     runtime: Runtime,
@@ -54,11 +54,22 @@ impl Client {
         let authority = CertificateDer::from_pem_file(cluster.files().directory().join("consul-agent-ca.pem"));
         roots.add(authority.unwrap()).unwrap();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        Self { address: ports::free_address(), roots, reads: true, held: Vec::new(), responses: Vec::new(), runtime }
+        Self {
+            address: ports::free_address(),
+            roots,
+            window: 1 << 20,
+            held: Vec::new(),
+            responses: Vec::new(),
+            runtime,
+        }
     }
 
     pub fn without_reading(self) -> Self {
-        Self { reads: false, ..self }
+        self.with_window(0)
+    }
+
+    pub fn with_window(self, window: u32) -> Self {
+        Self { window, ..self }
     }
 
     /// Opens connections, and sends the same bytes on each while the agent takes them.
@@ -128,6 +139,19 @@ impl Client {
         self.responses.drain(..).map(|response| self.runtime.block_on(head(response)).unwrap().map(drop)).collect()
     }
 
+    /// Waits for the headers of all responses, and keeps their streams open. Leaves out those that the agent has reset.
+    pub fn held_responses(&mut self) -> Vec<http::HeaderMap> {
+        let mut headers = Vec::new();
+        for response in std::mem::take(&mut self.responses) {
+            if let Ok(response) = self.runtime.block_on(async { timeout(WITHIN, response).await.unwrap() }) {
+                let (head, body) = response.into_parts();
+                headers.push(head.headers);
+                self.held.push(Box::new(body));
+            }
+        }
+        headers
+    }
+
     fn tls(&self, protocol: &[u8]) -> ClientConfig {
         let builder = ClientConfig::builder_with_provider(lictor_net::tls::provider());
         let builder = builder.with_safe_default_protocol_versions().unwrap();
@@ -156,7 +180,7 @@ impl Client {
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> io::Result<SendRequest<Bytes>> {
         let mut builder = h2::client::Builder::new();
-        builder.initial_window_size(if self.reads { 1 << 20 } else { 0 }).initial_connection_window_size(1 << 30);
+        builder.initial_window_size(self.window).initial_connection_window_size(1 << 30);
         let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection);
         Ok(sender)

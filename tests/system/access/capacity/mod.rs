@@ -1,8 +1,10 @@
 //! No caller can take what others need, on the cluster of `lictor init`.
 
+mod budget;
 mod client;
 mod listeners;
 mod log;
+mod streams;
 mod watches;
 
 use std::time::Duration;

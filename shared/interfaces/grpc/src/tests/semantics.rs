@@ -181,11 +181,11 @@ async fn large_sets_and_deltas_come_in_parts() {
         (received_events[0], received_events[1], *received_events.last().unwrap()),
         ("heartbeat", "part", "whole")
     );
-    assert_eq!((received_events.len(), watcher.ids().len()), (5, 10));
+    assert_eq!((received_events.len(), watcher.ids().len()), (6, 10));
     // A change of the node's check affects all instances together.
     world.apply(&register_node("n1", Status::Critical));
     watcher.catch_up().await;
-    assert_eq!(watcher.received_events(), ["part", "part", "part", "delta"]);
+    assert_eq!(watcher.received_events(), ["part", "part", "part", "part", "delta"]);
     world.apply(&deregister_node("n1"));
     watcher.catch_up().await;
     assert_eq!((watcher.received_events(), watcher.ids().len()), (vec!["delta"], 0));

@@ -59,14 +59,15 @@ async fn a_part_ends_before_a_row_overfills_it() {
 
 #[tokio::test]
 async fn many_resources_come_in_several_responses() {
-    const SERVICES: usize = 5000;
+    const SERVICES: usize = 2000;
     let mut world = World::new();
     for number in 0..SERVICES {
-        let name = format!("{number:a>500}");
+        let name = format!("{number:a>200}");
         world.apply(&register(&format!("n{number}"), &name, &name, &[], 80, Health::Passing));
     }
     let mut proxy = incremental(&world).await;
     let mut received = proxy.ask(subscribe(CLUSTER, &[])).await.resources.len();
+    assert!((1..SERVICES).contains(&received), "{received} in the first response");
     while received < SERVICES {
         received += proxy.next().await.resources.len();
     }
