@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, Receipt, Report, Traffic,
-    counters::{MAX_KNOWN, MAX_PROXIED, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
+    counters::{MAX_KNOWN, MAX_PROXIED, MAX_UNKNOWN, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
     report::{LOOKUP_PERIOD, Lookup, LookupRow, PeriodRow, RETENTION, Spender},
 };
 
@@ -160,7 +160,11 @@ impl Host {
             row.is_known =
                 lookup.service().as_str() == ALL_SERVICES || state.service(lookup.service().as_str()).is_some();
         }
-        for (is_known, limit) in [(true, MAX_KNOWN), (false, MAX_UNKNOWN_ROWS)] {
+
+        // A host does not report an open watch again, and its service may be registered later.
+        let is_waiting = |row: &&Row| !row.is_known && row.generation == self.generation && row.stats.watches > 0;
+        let waiting = self.lookups.values().filter(is_waiting).count();
+        for (is_known, limit) in [(true, MAX_KNOWN), (false, waiting.min(MAX_UNKNOWN).max(MAX_UNKNOWN_ROWS))] {
             let mut rows: Vec<_> = self.lookups.iter().filter(|(_, row)| row.is_known == is_known).collect();
             if rows.len() > limit {
                 rows.sort_by(|(_, one), (_, other)| {

@@ -166,3 +166,12 @@ fn an_agent_of_the_former_release_ends_a_watch_by_leaving_it_out() {
     report(&mut world);
     assert_eq!(world.consumers("db"), [NOT_WATCHED]);
 }
+
+#[test]
+fn the_leader_keeps_all_watches_of_names_that_do_not_exist_yet() {
+    let mut world = World::new();
+    let watches: Vec<_> =
+        (0..200).map(|number| world.usage.watch(&format!("n{number}"), Interface::Grpc, None)).collect();
+    (0..10).for_each(|_| _ = world.report_after(2));
+    assert_eq!(world.reports().missing(HOUR).total, watches.len());
+}

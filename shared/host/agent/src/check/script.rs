@@ -111,7 +111,7 @@ pub(super) async fn run(
 
     let started = Running::start(command, ProcessInput::default(), output::captured(definition));
     let mut running = started.inspect_err(note_shortage)?;
-    if let Ok(status) = tokio::time::timeout(limit, running.ended()).await {
+    if let Ok(status) = shortages::timeout(limit, running.ended()).await {
         return Ok((status?, running.output()));
     }
 
