@@ -199,6 +199,11 @@ impl LogReader {
         self.shared.lock().last
     }
 
+    /// The size of the durable entries, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.shared.journal.bytes()
+    }
+
     /// If the durable entries have more than `limit` bytes: the last index to purge so that half of the limit remains.
     /// All entries after `last_unneeded` remain if they fit into the limit.
     pub fn excess(&self, limit: u64, last_unneeded: u64) -> Option<u64> {
