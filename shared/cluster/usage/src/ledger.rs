@@ -164,7 +164,7 @@ impl Host {
         // A host does not report an open watch again, and its service may be registered later.
         let is_waiting = |row: &&Row| !row.is_known && row.generation == self.generation && row.stats.watches > 0;
         let waiting = self.lookups.values().filter(is_waiting).count();
-        for (is_known, limit) in [(true, MAX_KNOWN), (false, waiting.min(MAX_UNKNOWN).max(MAX_UNKNOWN_ROWS))] {
+        for (is_known, limit) in [(true, MAX_KNOWN), (false, waiting.clamp(MAX_UNKNOWN_ROWS, MAX_UNKNOWN))] {
             let mut rows: Vec<_> = self.lookups.iter().filter(|(_, row)| row.is_known == is_known).collect();
             if rows.len() > limit {
                 rows.sort_by(|(_, one), (_, other)| {
