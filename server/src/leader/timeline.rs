@@ -85,8 +85,7 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
 fn early_expiry(state: &StateWithKeys, retention: Retention, raft: &RaftNode) -> Option<TimelineCommand> {
     static WARNING: Once = Once::new();
     let now = Time::now();
-    let is_filled_by_others = raft.disk_nearly_full_since().is_some() && !raft.database_fills_disk();
-    let expiry = if raft.lacks_room_for_commit() && !is_filled_by_others {
+    let expiry = if raft.lacks_room_for_deleted_values() {
         // The values that do not fit are the newest, so all versions expire.
         let all = state.expiry(Retention { max_age: Duration::ZERO, max_bytes: u64::MAX }, now);
         all.filter(|expiry| matches!(expiry, TimelineCommand::Expire(Log::Versions, _)))?

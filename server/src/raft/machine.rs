@@ -29,7 +29,7 @@ use super::{
     environment,
     epochs::Epochs,
     log::LogReader,
-    snapshot::{Snapshot, SnapshotData},
+    snapshot::{Received, Snapshot, SnapshotData},
     store::{StateStore, Stored},
 };
 
@@ -284,7 +284,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let store = self.store.clone();
         let commit = move || store.commit_if_it_fits(state).and_then(|()| store.snapshot());
         let snapshot = environment::blocking(commit).await??;
-        let snapshot = snapshot.ok_or_else(|| io::Error::other("no entry was applied yet"))?;
+        // Not even the first commit may have fitted. Raft then reads only the `meta`, which names no entry.
+        let snapshot = snapshot.unwrap_or_else(|| {
+            let nothing = Received { stored: Stored::default(), keys: None };
+            Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Received(Box::new(nothing)) }
+        });
         if snapshot.meta.last_log_id < meta.last_log_id {
             // The commit did not fit, so Raft must keep the log.
             return Ok(snapshot);

@@ -38,6 +38,13 @@ fn take_the_rest(agent: &Agent) -> PathBuf {
     ballast
 }
 
+/// Registers a node with a check whose output has this many bytes.
+fn register(agent: &Agent, number: usize, bytes: usize) -> Result<(), String> {
+    let check = json!({"Name": "large", "Output": "x".repeat(bytes)});
+    let node = json!({"Node": format!("node-{number}"), "Address": "10.0.0.1", "Check": check});
+    agent.http().require("PUT", "/v1/catalog/register", node.to_string().as_bytes()).map(drop)
+}
+
 /// Writes values until `done`, and returns the acknowledged keys.
 fn fill(agent: &Agent, prefix: &str, mut done: impl FnMut(bool) -> bool) -> Vec<String> {
     let http = agent.http().with_time_out(Duration::from_secs(5));
@@ -96,12 +103,8 @@ fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
     });
 
     let ballast = take_the_rest(&agent);
-    // A nearly full disk does not refuse these writes.
-    let check = json!({"Name": "large", "Output": "x".repeat(VALUE_BYTES)});
-    let node = |number: usize| json!({"Node": format!("node-{number}"), "Address": "10.0.0.1", "Check": check});
-    let is_registered =
-        |number| agent.http().put("/v1/catalog/register", &node(number)).is_ok_and(|answer| answer.status == 200);
-    let registered = (0..DISK_BYTES / VALUE_BYTES).take_while(|number| is_registered(*number)).count();
+    // A nearly full disk does not refuse small registrations.
+    let registered = (0..DISK_BYTES >> 12).take_while(|number| register(&agent, *number, 4000).is_ok()).count();
     ends_loudly(&mut agent);
 
     fs::remove_file(&ballast).unwrap();
@@ -231,6 +234,53 @@ fn a_server_that_has_filled_its_disk_starts_and_can_be_emptied() {
     wait::until("keys can be written again", LIMIT, || http.require("PUT", "/v1/kv/more", b"1"));
     doctor::wait_for_none(&agent, "disk server-1");
     assert!(agent.data_directory().join("raft/reserve").exists());
+}
+
+#[test]
+fn large_registrations_do_not_fill_the_disk() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let mut agent = agent.started();
+    let mut errors = (0..2 * DISK_BYTES / VALUE_BYTES).filter_map(|number| register(&agent, number, VALUE_BYTES).err());
+    assert!(errors.any(|error| error.contains("the leader's disk is nearly full")));
+
+    agent.kill();
+    agent.start();
+    agent.wait_for_http();
+    wait::until("a node is deregistered", LIMIT, || {
+        agent.http().require("PUT", "/v1/catalog/deregister", br#"{"Node": "node-0"}"#)
+    });
+}
+
+#[test]
+fn another_program_that_fills_the_disk_for_a_while_costs_no_history() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let agent = agent.started();
+    let http = agent.http();
+    for number in 0..5 {
+        http.require("PUT", "/v1/kv/key", &[number]).unwrap();
+        http.require("PUT", &format!("/v1/kv/large/{number}"), &vec![number; 400_000]).unwrap();
+    }
+
+    // Leaves room for the log, but not for the first commit.
+    let disk = rustix::fs::statvfs(agent.data_directory()).unwrap();
+    let free = usize::try_from(disk.f_bavail * disk.f_frsize).unwrap();
+    let ballast = agent.data_directory().join("ballast");
+    fs::write(&ballast, vec![0; free - (1 << 20)]).unwrap();
+    http.require("PUT", "/v1/session/create", b"").unwrap();
+    doctor::wait_for(&agent, &[("error disk", "no room for more data")]);
+
+    fs::remove_file(&ballast).unwrap();
+    doctor::wait_for_none(&agent, "disk server-1");
+    let history = http.json("/v1/lictor/history/keys/key").unwrap();
+    assert_eq!(history["Entries"].as_array().map(Vec::len), Some(5));
 }
 
 #[test]

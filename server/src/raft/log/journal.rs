@@ -427,6 +427,13 @@ impl JournalReader {
         Some(entry_index.first + position as u64)
     }
 
+    /// The size of the entries after this index.
+    pub fn bytes_after(&self, index: u64) -> u64 {
+        let entry_index = self.0.lock();
+        let skipped = usize::try_from((index + 1).saturating_sub(entry_index.first)).unwrap_or(usize::MAX);
+        entry_index.entries.iter().skip(skipped).map(|entry| u64::from(entry.length)).sum()
+    }
+
     /// The size of all entries.
     pub fn bytes(&self) -> u64 {
         self.0.lock().bytes

@@ -215,6 +215,11 @@ impl LogReader {
         Some(if needed_fit { for_half.min(last_unneeded) } else { for_half })
     }
 
+    /// The size of the durable entries after this index.
+    pub fn bytes_after(&self, index: u64) -> u64 {
+        self.shared.journal.bytes_after(index)
+    }
+
     /// The first index after which the durable entries have at most this many bytes. `None` if all of them have no more.
     pub fn last_beyond(&self, bytes: u64) -> Option<u64> {
         self.shared.journal.last_beyond(bytes)

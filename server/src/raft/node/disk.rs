@@ -23,7 +23,11 @@ use super::{
     ProposeError, RaftNode,
     propose::{IN_FLIGHT_KIB, ROOM_PAUSE},
 };
-use crate::raft::{data_dir::RAFT_DIR, reserve, store::BYTES_PER_RECORD_BYTE};
+use crate::raft::{
+    data_dir::RAFT_DIR,
+    reserve,
+    store::{BYTES_PER_RECORD_BYTE, fills_disk},
+};
 
 /// A command is written to the log, to the database, and later to the timeline.
 const BYTES_PER_PROPOSED_KIB: u64 = (1 + 2 * BYTES_PER_RECORD_BYTE) << 10;
@@ -33,6 +37,8 @@ const BYTES_PER_ENTRY: u64 = 4 << 10;
 const AMPLE_BYTES: u64 = 8 << 30;
 /// The size of the largest value of a lock that a nearly full disk takes, in bytes.
 const LOCK_VALUE_BYTES: usize = 1 << 10;
+/// The size of the largest command other than a deletion that a nearly full disk takes, in bytes. A check's result fits.
+const SMALL_COMMAND_BYTES: usize = 8 << 10;
 
 /// What a node knows about its disk.
 #[derive(Default)]
@@ -58,7 +64,7 @@ impl DiskRoom {
         self.measurement.lock().map(|measurement| measurement.disk)
     }
 
-    /// Returns when the disk has room for commands that [add data](adds_data). Waits up to `limit` for a commit in progress.
+    /// Returns when the disk has room for commands that add data. Waits up to `limit` for a commit in progress.
     pub async fn wait(&self, limit: Duration) -> Result<(), ProposeError> {
         let mut deadline = None;
         loop {
@@ -84,20 +90,58 @@ impl DiskRoom {
     }
 }
 
-/// Whether a nearly full disk refuses this command. All others write little, or free room.
-pub(super) fn adds_data(command: &Command) -> bool {
-    let stores_value = |write: &KeyCommand| match write {
-        KeyCommand::Set(_) | KeyCommand::Cas(..) => true,
-        KeyCommand::Acquire(entry, _) | KeyCommand::Release(entry, _) => entry.value.len() > LOCK_VALUE_BYTES,
-        KeyCommand::Delete(_) | KeyCommand::DeleteCas(..) | KeyCommand::DeleteTree(_) => false,
-    };
-    match command.plain() {
-        Command::Key(write) => stores_value(write),
-        Command::Transaction(operations) => {
-            operations.iter().any(|operation| matches!(operation, Operation::Key(write) if stores_value(write)))
+/// Whether a command adds data, so that a nearly full disk refuses it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum AddsData {
+    Never,
+    IfLarge,
+    Always,
+}
+
+impl AddsData {
+    pub fn of(command: &Command) -> Self {
+        match command {
+            Command::Once(_, command) | Command::By(_, command) | Command::Assuming(_, command) => Self::of(command),
+            Command::Key(write) => Self::of_key(write),
+            Command::Transaction(operations) => {
+                let of_operation = |operation: &Operation| match operation {
+                    Operation::Key(write) => Self::of_key(write),
+                    Operation::Put(..) => Self::IfLarge,
+                    _ => Self::Never,
+                };
+                operations.iter().map(of_operation).max().unwrap_or(Self::Never)
+            }
+            Command::Restore(RestoreCommand::Records { .. }) => Self::Always,
+            Command::Register(_)
+            | Command::Session(_)
+            | Command::Query(_)
+            | Command::Access(_)
+            | Command::Drain(_)
+            | Command::Host(_)
+            | Command::Mesh(_) => Self::IfLarge,
+            Command::Deregister(_)
+            | Command::UpdateCoordinates(_)
+            | Command::SetAutopilot { .. }
+            | Command::Restore(_)
+            | Command::Identify(_)
+            | Command::RaiseLevel(_)
+            | Command::Timeline(_) => Self::Never,
         }
-        Command::Restore(step) => matches!(step, RestoreCommand::Records { .. }),
-        _ => false,
+    }
+
+    fn of_key(write: &KeyCommand) -> Self {
+        match write {
+            KeyCommand::Acquire(..) | KeyCommand::Release(..) if write.value_bytes() <= LOCK_VALUE_BYTES => Self::Never,
+            KeyCommand::Set(_) | KeyCommand::Cas(..) | KeyCommand::Acquire(..) | KeyCommand::Release(..) => {
+                Self::Always
+            }
+            KeyCommand::Delete(_) | KeyCommand::DeleteCas(..) | KeyCommand::DeleteTree(_) => Self::Never,
+        }
+    }
+
+    /// Whether a command of this size needs room.
+    pub fn needs_room(self, bytes: usize) -> bool {
+        self == Self::Always || (self == Self::IfLarge && bytes > SMALL_COMMAND_BYTES)
     }
 }
 
@@ -117,12 +161,17 @@ impl RaftNode {
     /// Whether the disk is close to nearly full, and the database is a main reason for that.
     pub fn database_fills_disk(&self) -> bool {
         let Some(Measurement { disk, database_bytes, .. }) = *self.inner.disk.measurement.lock() else { return false };
-        disk.free < 2 * reserve::floor(&disk) && database_bytes >= disk.total / 3
+        disk.free < 2 * reserve::floor(&disk) && fills_disk(database_bytes, &disk)
     }
 
     /// Whether the last commit of the database was put off, because it did not fit on the disk.
     pub fn lacks_room_for_commit(&self) -> bool {
-        self.inner.store.is_commit_deferred()
+        self.inner.store.deferral().is_some()
+    }
+
+    /// Whether that commit would fit without the values that deletions have moved to the timeline.
+    pub fn lacks_room_for_deleted_values(&self) -> bool {
+        self.inner.store.deferral().is_some_and(|deferral| deferral.is_for_deletions)
     }
 
     /// How long the oldest version of the database that is still read had been outdated at the latest commit.
@@ -146,7 +195,7 @@ impl RaftNode {
             let is_ample = self.inner.disk.last().is_none_or(|disk| disk.free >= AMPLE_BYTES);
             sleep(self.inner.settings.step() * if is_ample { 10 } else { 1 }).await;
             // An operator may free a nearly full disk at any time.
-            if self.disk_nearly_full_since().is_none() {
+            if self.disk_nearly_full_since().is_none() && !self.lacks_room_for_commit() {
                 tokio::select! {
                     () = self.inner.reader.reach(Index(index.0 + 1)) => {}
                     () = self.inner.disk.outdated.notified() => {}
@@ -158,8 +207,11 @@ impl RaftNode {
     async fn note_disk(&self, disk: Disk, database_bytes: u64) {
         let room = disk.free.saturating_sub(reserve::floor(&disk));
         let (log_index, changed) = self.inner.reader.read_keys(|state| (state.log_index(), state.changed_key_bytes()));
-        let unstored_entries = log_index.saturating_sub(self.stored_index());
-        let unstored = changed as u64 * BYTES_PER_RECORD_BYTE + unstored_entries * BYTES_PER_ENTRY;
+        let stored_index = self.stored_index();
+        let unstored_entries = log_index.saturating_sub(stored_index);
+        // The state counts only keys and the timeline, and the log has no values of deleted keys.
+        let record_bytes = self.inner.log.bytes_after(stored_index).max(changed as u64);
+        let unstored = record_bytes * BYTES_PER_RECORD_BYTE + unstored_entries * BYTES_PER_ENTRY;
         let in_flight = (IN_FLIGHT_KIB - self.inner.in_flight.available_permits()) as u64 * BYTES_PER_PROPOSED_KIB;
 
         let nearly_full_since = match (room, self.disk_nearly_full_since()) {
@@ -173,7 +225,8 @@ impl RaftNode {
         let credit = room.saturating_sub(unstored + in_flight);
         *self.inner.disk.measurement.lock() = Some(Measurement { disk, database_bytes, credit, nearly_full_since });
 
-        if unstored_entries > 0 && unstored > room / 4 {
+        let may_fit_now = self.inner.store.deferral().is_some_and(|deferral| disk.free > deferral.free);
+        if unstored_entries > 0 && (unstored > room / 4 || may_fit_now) {
             // An error means that the node has stopped.
             drop(self.inner.raft.trigger().snapshot().await);
         }

@@ -17,7 +17,7 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{ProposeError, RaftNode, disk::adds_data, errors, level::CatchUp};
+use super::{ProposeError, RaftNode, disk::AddsData, errors, level::CatchUp};
 use crate::raft::{
     AwaitedAt, MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetrics, environment, proposal::Proposal,
 };
@@ -49,8 +49,12 @@ impl RaftNode {
         commands: Vec<Command>,
         awaited_at: AwaitedAt,
     ) -> Vec<Result<Written, ProposeError>> {
-        let limit = self.inner.settings.propose_limit;
-        let room = if commands.iter().any(adds_data) { self.inner.disk.wait(limit).await } else { Ok(()) };
+        let room = match commands.iter().map(AddsData::of).max() {
+            Some(AddsData::Always) => self.inner.disk.wait(self.inner.settings.propose_limit).await,
+            // Small ones, such as health results, go on after this time.
+            Some(AddsData::IfLarge) => self.inner.disk.wait(self.inner.settings.lease()).await,
+            Some(AddsData::Never) | None => Ok(()),
+        };
         let now = environment::now();
         let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();
@@ -61,14 +65,7 @@ impl RaftNode {
         let mut kib = 0;
         let catch_up = CatchUp::new();
         for command in commands {
-            // Only the leader's disk decides.
-            if let Err(error) = &room
-                && adds_data(&command)
-                && self.is_leader()
-            {
-                outcomes.push(Some(Err(error.clone())));
-                continue;
-            }
+            let adds_data = AddsData::of(&command);
             // Other commands may change rows, which followers pass on to their sidecars.
             let is_urgent = awaited_at == AwaitedAt::AnyServer || !matches!(command.plain(), Command::Key(_));
             let mut proposal = match self.fit_to_level(now, command, &catch_up).await {
@@ -81,6 +78,14 @@ impl RaftNode {
             let bytes = proposal.encoded().len();
             if bytes > MAX_PROPOSAL_BYTES {
                 outcomes.push(Some(Err(ProposeError::TooLarge(bytes))));
+                continue;
+            }
+            // Only the leader's disk decides.
+            if let Err(error) = &room
+                && adds_data.needs_room(bytes)
+                && self.is_leader()
+            {
+                outcomes.push(Some(Err(error.clone())));
                 continue;
             }
             kib += (bytes >> 10).max(MIN_WEIGHT_KIB);

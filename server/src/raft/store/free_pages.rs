@@ -70,16 +70,14 @@ impl StateStore {
     /// Commits wait for this part, which reads all tables once.
     pub(super) fn begin_survey(&self, database: &OpenDatabase) -> Result<Survey, Failure> {
         // Frees the pages that only wait for a commit. The second commit follows the one that redb adds to the first.
-        for _ in 0..2 {
-            let mut transaction = database.redb.begin_write()?;
-            transaction.set_two_phase_commit(true);
-            transaction.commit()?;
-        }
+        commit_nothing(database)?;
+        // A later reader might see what redb adds to the second commit, and not keep redb's own pages of that commit.
+        let reader = database.read()?;
+        commit_nothing(database)?;
 
         let transaction = begin(&database.redb)?;
         let allocated_pages = transaction.stats()?.allocated_pages();
         let version = Version::of(self.segment.clone())?;
-        let reader = database.read()?;
         *self.written_pages.lock() = Pages::default();
         // Records the free pages again, which the next start needs.
         transaction.commit()?;
@@ -112,10 +110,24 @@ impl StateStore {
         let is_free = |page: &usize| !used.contains(*page) && !written.contains(*page);
         while let Some(first) = pages.find(is_free) {
             let length = 1 + pages.by_ref().take_while(is_free).count();
-            self.segment.punch_hole(first as u64 * PAGE_BYTES, length as u64 * PAGE_BYTES)?;
+            match self.segment.punch_hole(first as u64 * PAGE_BYTES, length as u64 * PAGE_BYTES) {
+                // A hole may need a block for the file's extents. The next one may free some.
+                Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    return Err(io::Error::new(io::ErrorKind::Unsupported, error));
+                }
+                result => result?,
+            }
         }
         Ok(())
     }
+}
+
+/// A commit that does not record the free pages, so that it leaves no pages of its own to free later.
+fn commit_nothing(database: &OpenDatabase) -> Result<(), Failure> {
+    let mut transaction = database.redb.begin_write()?;
+    transaction.set_two_phase_commit(true);
+    Ok(transaction.commit()?)
 }
 
 /// The file as it is after one commit, while a reader keeps the pages of that commit. It records what is read.

@@ -62,9 +62,13 @@ use self::{
     free_pages::Pages,
     keys::{KeyTable, clear, read_locks, remove_trees, write_locks},
     readers::{ReaderGuard, Readers},
-    space::{Attempts, Changes},
+    space::{Attempts, Changes, Deferral},
 };
-pub(super) use self::{keys::IncomingKeys, space::BYTES_PER_RECORD_BYTE, transfer::StoredSnapshot};
+pub(super) use self::{
+    keys::IncomingKeys,
+    space::{BYTES_PER_RECORD_BYTE, fills_disk},
+    transfer::StoredSnapshot,
+};
 use super::{
     SnapshotMeta,
     data_dir::DAMAGE_REMEDY,
@@ -181,7 +185,7 @@ pub(super) struct StateStore {
     /// Counts the changes of `keys`.
     keys_version: AtomicU64,
     changes: Arc<Changes>,
-    is_commit_deferred: AtomicBool,
+    deferral: Mutex<Option<Deferral>>,
     segment: Arc<dyn Segment>,
     written_pages: Arc<Mutex<Pages>>,
     /// An estimate of the pages in use: the last measurement, and the growth of the records since. Zero if there is none.
@@ -269,7 +273,7 @@ impl StateStore {
             keys: Mutex::new(keys),
             keys_version: AtomicU64::new(0),
             changes: Arc::default(),
-            is_commit_deferred: AtomicBool::new(false),
+            deferral: Mutex::default(),
             segment,
             written_pages,
             used_bytes: AtomicI64::new(0),
@@ -356,7 +360,7 @@ impl StateStore {
         self.read_last_commit(database, &mut new.state)?;
         *stored = new;
         self.used_bytes.fetch_add(growth, Ordering::Relaxed);
-        self.is_commit_deferred.store(false, Ordering::Relaxed);
+        *self.deferral.lock() = None;
         self.changes.note();
         Ok(())
     }

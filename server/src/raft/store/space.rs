@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lictor_registry::{model::timeline::KeyOperation, state::Record};
 use lictor_sys::host::{self, Disk};
 use redb::ReadableTableMetadata;
 use tokio::sync::Notify;
@@ -27,10 +28,21 @@ const PAUSE_FACTOR: u32 = 2;
 const READER_PAUSE: Duration = Duration::from_millis(250);
 /// The most bytes in pages for each byte of a record, as a rule: pages are half full, and large ones are powers of two.
 pub(in crate::raft) const BYTES_PER_RECORD_BYTE: u64 = 2;
+/// The most attempts after one change.
+const MAX_ATTEMPTS: u32 = 4;
 /// What a commit needs in addition to its records, in bytes.
 const COMMIT_BYTES: u64 = 256 << 10;
 /// More than a commit writes besides keys and the timeline, in bytes.
 const OTHER_RECORDS_BYTES: u64 = 1 << 30;
+
+/// A commit that did not fit on the disk.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::raft) struct Deferral {
+    /// The free bytes at that time.
+    pub free: u64,
+    /// Whether the values that deletions move to the timeline were the reason, and not other programs' files.
+    pub is_for_deletions: bool,
+}
 
 /// The events that may leave free pages: commits, and snapshots that were not installed.
 #[derive(Default)]
@@ -70,6 +82,8 @@ pub(super) struct Attempts {
     pub check: Option<JoinHandle<()>>,
     /// The number of changes at the last attempt.
     changes: Option<u64>,
+    /// The attempts since then.
+    count: u32,
     not_before: Option<Instant>,
     is_unsupported: bool,
 }
@@ -135,8 +149,13 @@ impl StateStore {
         let estimate = self.used_bytes.load(Ordering::Relaxed);
         self.used_bytes.fetch_add(used_bytes(database)? as i64 - estimate, Ordering::Relaxed);
         if is_worthwhile() {
-            attempts.changes = Some(changes);
             let is_punched = self.punch_free_pages(database)?;
+            // A reader or a commit may have spoiled the count of the pages.
+            attempts.count += 1;
+            if is_punched || attempts.count == MAX_ATTEMPTS {
+                attempts.changes = Some(changes);
+                attempts.count = 0;
+            }
 
             let mut stored = self.stored.lock();
             let bytes = self.segment.allocated()?;
@@ -155,53 +174,78 @@ impl StateStore {
                 self.read_last_commit(database, &mut stored.state)?;
                 self.changes.wake.notify_one();
             }
+        } else {
+            attempts.count = 0;
         }
         attempts.not_before = Some(Instant::now() + PAUSE.max(began.elapsed() * PAUSE_FACTOR));
-        Ok(None)
+        Ok((attempts.count > 0).then_some(PAUSE))
     }
 
     /// As [`StateStore::commit`], but does nothing if the commit would fill the disk. That would end the server, and
     /// again after each start. The log keeps the changes, and a later state may have less to write.
     pub fn commit_if_it_fits(&self, new: Stored) -> Result<(), StoreError> {
-        if measure(&self.path).is_none_or(|disk| self.has_room_for(&new, &disk)) {
+        let Some(deferral) = measure(&self.path).and_then(|disk| self.defer(&new, &disk)) else {
             return self.commit(new);
-        }
-        if !self.is_commit_deferred.swap(true, Ordering::Relaxed) {
+        };
+        if self.deferral.lock().replace(deferral).is_none() {
             tracing::warn!("the disk has no room for the next commit of the database");
         }
         Ok(())
     }
 
-    /// Whether a state has not fitted on the disk since the last commit. Does not block.
-    pub fn is_commit_deferred(&self) -> bool {
-        self.is_commit_deferred.load(Ordering::Relaxed)
+    /// The last state that has not fitted on the disk since the last commit. Does not block.
+    pub fn deferral(&self) -> Option<Deferral> {
+        *self.deferral.lock()
     }
 
-    /// A state may have far more to write than it has in memory: the timeline takes the values of deleted trees from
-    /// the database.
-    fn has_room_for(&self, new: &Stored, disk: &Disk) -> bool {
-        let mut room = disk.free.saturating_sub(COMMIT_BYTES) / BYTES_PER_RECORD_BYTE;
+    /// `None` if the state fits. It may have far more to write than it has in memory: the timeline takes the values of
+    /// deleted trees from the database.
+    pub(super) fn defer(&self, new: &Stored, disk: &Disk) -> Option<Deferral> {
+        let room = disk.free.saturating_sub(COMMIT_BYTES) / BYTES_PER_RECORD_BYTE;
         if room > self.allocated_bytes() + new.state.changed_key_bytes() as u64 + OTHER_RECORDS_BYTES {
-            return true;
+            return None;
         }
 
         let Stored { meta, state: mut old } = self.stored.lock().clone();
-        // Raft needs a first snapshot, and a state that is stored already writes nothing.
-        if meta.last_log_id.is_none() || new.meta.last_log_id <= meta.last_log_id {
-            return true;
+        if new.meta.last_log_id <= meta.last_log_id {
+            return None;
         }
         let mut new = new.state.clone();
         if !self.store_keys(&mut new) {
             old.forget_keys();
         }
+
+        let mut bytes = 0;
+        let mut deleted_bytes = 0;
         for edit in new.edits(&old) {
             let Some(record) = &edit.record else { continue };
-            let bytes = edit.key.len() + lictor_proto::encode_record(record).len();
-            let Some(rest) = room.checked_sub(bytes as u64) else { return false };
-            room = rest;
+            let size = (edit.key.len() + lictor_proto::encode_record(record).len()) as u64;
+            bytes += size;
+            if has_only_deletions(record) {
+                deleted_bytes += size;
+            }
+            if bytes > room {
+                let is_filled_by_others = disk.free < reserve::floor(disk) && !fills_disk(self.allocated_bytes(), disk);
+                let is_for_deletions = deleted_bytes > bytes / 2 && !is_filled_by_others;
+                return Some(Deferral { free: disk.free, is_for_deletions });
+            }
         }
-        true
+        None
     }
+}
+
+/// Whether a database of this size is a main reason if its disk is full.
+pub(in crate::raft) fn fills_disk(database_bytes: u64, disk: &Disk) -> bool {
+    database_bytes >= disk.total / 3
+}
+
+/// Whether a record is a block of the timeline that keeps nothing but the values of deleted keys.
+fn has_only_deletions(record: &Record) -> bool {
+    let Record::Timeline(block) = record else { return false };
+    block.entries().iter().all(|entry| {
+        let operation = entry.version().map(|version| version.operation);
+        matches!(operation, Some(KeyOperation::Delete | KeyOperation::DeleteTree))
+    })
 }
 
 /// Fails if the rest of a snapshot, of which this many bytes have arrived, would fill the disk.

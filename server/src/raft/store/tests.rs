@@ -319,6 +319,26 @@ fn space_returns_when_no_reader_needs_it() {
 }
 
 #[test]
+fn only_a_deletion_that_does_not_fit_costs_the_history() {
+    let lead = TimelineCommand::Lead { leader: "one".into(), term: 3, exclusions: Some(Arc::default()) };
+    let start = [Command::Identify(ClusterId(Uuid::from_u128(1))), Command::Timeline(lead)];
+    let mut written = with_keys(&with_commands(&stored(1), start), 0..5000);
+    let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
+    let disk = |total| Disk { total, free: 600 << 10, ..LARGE_DISK };
+    let is_for_deletions =
+        |state: &Stored, disk: Disk| store.defer(state, &disk).map(|deferral| deferral.is_for_deletions);
+    assert_eq!(is_for_deletions(&written, disk(10 << 20)), Some(false));
+
+    store.commit(written.clone()).unwrap();
+    assert!(store.store_keys(&mut written.state));
+    let deleted = with_commands(&written, [Command::Key(KeyCommand::DeleteTree("key/".into()))]);
+    assert_eq!(is_for_deletions(&deleted, LARGE_DISK), None);
+    assert_eq!(is_for_deletions(&deleted, disk(10 << 20)), Some(true));
+    // Other programs have filled this disk.
+    assert_eq!(is_for_deletions(&deleted, disk(1 << 30)), Some(false));
+}
+
+#[test]
 fn space_returns_beside_commits() {
     let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
     let (store, _) = on(segment.clone()).unwrap();
