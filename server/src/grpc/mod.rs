@@ -341,7 +341,10 @@ impl Registry for RegistryService {
         Ok(Response::new(Heartbeat { index: 0, instances: None, ..heartbeat }))
     }
 
-    async fn save_archive(&self, request: Request<SaveArchiveRequest>) -> Result<Response<Self::SaveArchiveStream>, Status> {
+    async fn save_archive(
+        &self,
+        request: Request<SaveArchiveRequest>,
+    ) -> Result<Response<Self::SaveArchiveStream>, Status> {
         let by = self.inner.caller(&request);
         self.inner.await_write(request.get_ref().awaited_write).await;
         let meter = Meter::of(request.extensions());
