@@ -126,7 +126,7 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
         if agent.name == "server-1" {
             mount(&agent.data_directory());
         }
-        agent.argument("-hcl=raft_trailing_logs = 10")
+        agent
     });
     let ballast = cluster.servers[0].data_directory().join("raft").join("ballast");
     fs::write(&ballast, vec![0; DISK_BYTES / 2]).unwrap();
@@ -148,23 +148,11 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
     ends_loudly(first);
     has_all(second, &acknowledged);
 
-    // It starts by its reserve, and refuses a snapshot that does not fit.
-    let mut written = 0;
-    fill(second, "more", |is_acknowledged| {
-        written += usize::from(is_acknowledged);
-        written == 600
-    });
-    first.start();
-    wait::until("it has refused a snapshot", LIMIT, || {
-        let is_refused = cluster.servers[1..].iter().any(|server| server.log().contains("no room for the snapshot"));
-        wait::ensure(is_refused, || cluster.servers[0].log())
-    });
-    assert!(!cluster.servers[0].ends_within(Duration::ZERO));
-
     fs::remove_file(&ballast).unwrap();
-    let size = format!("remount,size={}", 8 * DISK_BYTES);
-    let larger = child::command("mount").args(["-o", &size]).arg(cluster.servers[0].data_directory()).status().unwrap();
+    let size = format!("remount,size={}", 4 * DISK_BYTES);
+    let larger = child::command("mount").args(["-o", &size]).arg(first.data_directory()).status().unwrap();
     assert!(larger.success());
+    cluster.servers[0].start();
     cluster.settle();
     wait::until("it has caught up", LIMIT, || {
         let last = acknowledged.last().unwrap();
@@ -244,7 +232,8 @@ fn large_registrations_do_not_fill_the_disk() {
     let agent = Agent::server("server-1", 1);
     mount(&agent.data_directory());
     let mut agent = agent.started();
-    let mut errors = (0..2 * DISK_BYTES / VALUE_BYTES).filter_map(|number| register(&agent, number, VALUE_BYTES).err());
+    let output_bytes = 16_000;
+    let mut errors = (0..DISK_BYTES / output_bytes).filter_map(|number| register(&agent, number, output_bytes).err());
     assert!(errors.any(|error| error.contains("the leader's disk is nearly full")));
 
     agent.kill();
@@ -264,9 +253,10 @@ fn another_program_that_fills_the_disk_for_a_while_costs_no_history() {
     mount(&agent.data_directory());
     let agent = agent.started();
     let http = agent.http();
+    // More would start a commit.
     for number in 0..5 {
         http.require("PUT", "/v1/kv/key", &[number]).unwrap();
-        http.require("PUT", &format!("/v1/kv/large/{number}"), &vec![number; 400_000]).unwrap();
+        http.require("PUT", &format!("/v1/kv/large/{number}"), &vec![number; 150_000]).unwrap();
     }
 
     // Leaves room for the log, but not for the first commit.
@@ -331,11 +321,10 @@ fn the_space_of_a_deleted_tree_returns_while_the_server_runs() {
     let database = agent.data_directory().join("raft/state.redb");
     let allocated = || fs::metadata(&database).unwrap().blocks() * 512;
     let kept = fill(&agent, "kept", |is_acknowledged| is_acknowledged);
-    let mut number = 0;
-    while allocated() < 32 << 20 {
-        number += 1;
+    for number in 0..70 {
         agent.http().require("PUT", &format!("/v1/kv/tree/{number}"), &vec![7; 500_000]).unwrap();
     }
+    wait::until("the tree is stored", LIMIT, || wait::ensure(allocated() > 24 << 20, || allocated().to_string()));
 
     // No write follows.
     agent.http().require("DELETE", "/v1/kv/tree/?recurse", b"").unwrap();
@@ -346,4 +335,31 @@ fn the_space_of_a_deleted_tree_returns_while_the_server_runs() {
     agent.start();
     agent.wait_for_http();
     has_all(&agent, &kept);
+}
+
+#[test]
+fn a_server_refuses_a_snapshot_that_does_not_fit() {
+    if !enter_test() {
+        return;
+    }
+    let mut cluster = Cluster::start_with(3, 0, |agent| {
+        if agent.name == "server-1" {
+            mount(&agent.data_directory());
+        }
+        agent.argument("-hcl=raft_trailing_logs = 0 raft_snapshot_threshold = 40")
+    });
+    let [first, second, _] = &mut cluster.servers[..] else { panic!("three servers") };
+    first.kill();
+
+    // That is more than the leader keeps in its log for an absent server.
+    for number in 0..100 {
+        let path = format!("/v1/kv/large/{number}");
+        wait::until("a value is written", LIMIT, || second.http().require("PUT", &path, &vec![7; 500_000]));
+    }
+    first.start();
+    wait::until("it has refused a snapshot", LIMIT, || {
+        let is_refused = cluster.servers[1..].iter().any(|server| server.log().contains("no room for the snapshot"));
+        wait::ensure(is_refused, || cluster.servers[0].log())
+    });
+    assert!(!cluster.servers[0].ends_within(Duration::ZERO));
 }

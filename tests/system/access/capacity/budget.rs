@@ -75,14 +75,14 @@ fn one_change_answers_more_blocking_queries_than_fit_at_once() {
     let sidecar = sidecar.started();
     let client = sidecar.http();
     let before = wait::until("the sidecar reads keys", WITHIN, || client.require("GET", KEY, b""));
-    let query = format!("{KEY}?index={}", before.header("X-Consul-Index").unwrap());
+    let query = format!("{KEY}?index={}", before.header("x-consul-index").unwrap());
 
     // Together they have twice the client's share.
     thread::scope(|scope| {
         let queries: Vec<_> = (0..20).map(|_| scope.spawn(|| client.require("GET", &query, b""))).collect();
         cluster.servers[0].http().require("PUT", KEY, &vec![8; 400_000]).unwrap();
         for query in queries {
-            assert_ne!(query.join().unwrap().unwrap().header("X-Consul-Index"), before.header("X-Consul-Index"));
+            assert_ne!(query.join().unwrap().unwrap().header("x-consul-index"), before.header("x-consul-index"));
         }
     });
 }
