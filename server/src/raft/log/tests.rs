@@ -359,26 +359,34 @@ async fn files_go_when_all_in_them_is_purged_and_the_marks_stay() {
     assert_eq!(indexes(&mut log).await, [(1, 40)]);
 }
 
+#[test]
+fn no_commit_waits_for_more_than_one_file_to_go() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("log");
+    let mut journal = Journal::open(Arc::new(Directory::open(path.clone()).unwrap())).unwrap();
+    for entry in megabytes(0..40) {
+        journal.commit([LogOperation::Append(vec![entry])].iter(), None).unwrap();
+    }
+
+    let before = files(&path);
+    journal.commit([LogOperation::Purge(log_id(1, 39))].iter(), None).unwrap();
+    assert_eq!(files(&path)[..before.len() - 1], before[1..]);
+}
+
 #[tokio::test]
-async fn no_commit_waits_for_more_than_one_file_to_go() {
+async fn an_idle_log_deletes_all_purged_files() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");
     let mut log = open(Some(&path));
     for entry in megabytes(0..40) {
         log.blocking_append([entry]).await.unwrap();
     }
-    let before = files(&path);
-    let commits = log.reader().commits();
+
     log.purge(log_id(1, 39)).await.unwrap();
-    let dead = &before[..before.len() - 1];
-    loop {
-        settle(&mut log).await;
-        let left = files(&path);
-        let gone = dead.iter().filter(|name| !left.contains(name)).count();
-        assert!(gone as u64 <= log.reader().commits() - commits, "{gone} files in one step");
-        if gone == dead.len() {
-            break;
-        }
+    let deadline = Instant::now() + std::time::Duration::from_secs(30);
+    while files(&path).len() > 1 {
+        assert!(Instant::now() < deadline, "{:?}", files(&path));
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 

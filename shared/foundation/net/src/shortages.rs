@@ -1,6 +1,6 @@
 //! Tells the delays and failures of this process from those of a check's target.
 //!
-//! A run of a check is [observed](observe). Within it, a [`timeout`] does not count the time of [`waiting`] for this process, and an error
+//! A run of a check is [observed](observe). Within it, a [`timeout`] does not count the time of `waiting` for this process, and an error
 //! for a lack of descriptors or memory is [noted](note). Other callers of the same code get ordinary timeouts and errors.
 
 use std::{cell::Cell, io, net::Ipv4Addr, pin::pin, time::Duration};
@@ -74,7 +74,7 @@ fn waited() -> Duration {
     RUN.try_with(total).unwrap_or_default()
 }
 
-/// As that of tokio, without the time of [`waiting`].
+/// As that of tokio, without the time of `waiting`.
 pub async fn timeout<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, Elapsed> {
     Deadline::after(limit).run(work).await
 }
