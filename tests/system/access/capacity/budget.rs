@@ -80,6 +80,7 @@ fn one_change_answers_more_blocking_queries_than_fit_at_once() {
     // Together they have twice the client's share.
     thread::scope(|scope| {
         let queries: Vec<_> = (0..20).map(|_| scope.spawn(|| client.require("GET", &query, b""))).collect();
+        wait::until("all wait", WITHIN, || cluster.servers[0].has_gauge("lictor_http_blocked_readers", 20));
         cluster.servers[0].http().require("PUT", KEY, &vec![8; 400_000]).unwrap();
         for query in queries {
             assert_ne!(query.join().unwrap().unwrap().header("x-consul-index"), before.header("x-consul-index"));

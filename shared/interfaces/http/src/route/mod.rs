@@ -150,8 +150,11 @@ async fn repeat_until_it_fits(context: &Context, request: &mut Request) -> Resul
     let mut backoff = Backoff::new(TURN_LIMIT / 100, TURN_LIMIT / 10);
     loop {
         sleep(backoff.pause().mul_f64(rand::random())).await;
-        let answered = execute(context, request).await;
-        let answer = answered.map_err(|failure| adapt_to_version(context, request, failure))?;
+        let answer = match execute(context, request).await {
+            // The other responses may leave no room for the call to a server either.
+            Err(Failure::Exhausted(_)) => continue,
+            answered => answered.map_err(|failure| adapt_to_version(context, request, failure))?,
+        };
         if let Ok(answer) = context.memory.response(request.origin, request.claimant, answer) {
             return Ok(answer);
         }
