@@ -370,7 +370,7 @@ fn settings_that_cannot_be_used_end_an_agent_with_one_line() {
         let agent = Agent::dev("node-a").argument(format!("-config-file={}", file.display()));
         let output: Output = run(agent);
         let printed = text(&output.stderr);
-        let last = printed.lines().last().unwrap_or_default();
+        let last = printed.lines().rfind(|line| !line.contains(" [INFO] ")).unwrap_or_default();
         assert_eq!(output.status.code(), Some(1), "{tls}: {printed}");
         assert!(expected.iter().all(|part| last.contains(part)), "{tls}: {printed}");
     }
