@@ -21,8 +21,8 @@ pub(crate) async fn report(raft: RaftNode, notices: Notices) {
 }
 
 fn lack_of_room(raft: &RaftNode) -> Option<Symptom> {
-    let lacks_room = raft.disk_nearly_full_since().is_some() || raft.lacks_room_for_commit();
-    let remedy = "Delete keys, or free some space. Until then, they refuse to write keys while they lead, and may stop while they follow";
+    let lacks_room = raft.is_disk_nearly_full() || raft.lacks_room_for_commit();
+    let remedy = "Delete keys, or free some space. Until then, they refuse to write keys while they lead, and may fall behind while they follow";
     lacks_room.then(|| Symptom::error(SymptomKind::Disk, "Servers have no room for more data", remedy))
 }
 

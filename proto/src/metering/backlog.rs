@@ -6,7 +6,7 @@
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes};
-use lictor_net::limits::{Capacity, Claimant, Exhausted, Lease, Turns};
+use lictor_net::limits::{Capacity, Claimant, Exhausted, Lease, Turns, keeping};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
@@ -172,22 +172,6 @@ impl Encoded {
     pub(super) fn content(&self) -> &[u8] {
         &self.0[PREFIX_BYTES..]
     }
-}
-
-/// The same bytes, which keep `guard` until the connection has written or discarded them.
-pub(super) fn keeping(bytes: impl AsRef<[u8]> + Send + 'static, guard: impl Send + 'static) -> Bytes {
-    struct Owner<B, G> {
-        bytes: B,
-        _guard: G,
-    }
-
-    impl<B: AsRef<[u8]>, G> AsRef<[u8]> for Owner<B, G> {
-        fn as_ref(&self) -> &[u8] {
-            self.bytes.as_ref()
-        }
-    }
-
-    Bytes::from_owner(Owner { bytes, _guard: guard })
 }
 
 #[cfg(test)]

@@ -12,11 +12,12 @@ use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture};
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
+use lictor_net::limits::keeping;
 use prost::Message;
 use tokio::sync::oneshot;
 use tonic::{Status, body::Body};
 
-use super::{Encoded, Meter, SMALL_MESSAGE_BYTES, backlog::keeping};
+use super::{Encoded, Meter, SMALL_MESSAGE_BYTES};
 
 /// After this many bytes, a body waits until the connection has written them.
 const UNSENT_BYTES: usize = SMALL_MESSAGE_BYTES / 2;

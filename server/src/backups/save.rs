@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use lictor_archive::{
     Manifest,
     consul::{self, Omission},
@@ -57,13 +57,14 @@ impl ArchiveService {
     pub(super) fn archive(&self, manifest: Manifest, state: Arc<StateWithKeys>, for_consul: bool) -> Pieces {
         let (sender, pieces) = mpsc::channel(READ_AHEAD);
         let saved = state.clone();
-        tokio::task::spawn_blocking(move || {
+        let writer = tokio::task::spawn_blocking(move || {
             let output = io::BufWriter::with_capacity(PIECE_BYTES, ChannelWriter(&sender));
-            if let Err(error) = write(output, manifest, &saved, for_consul) {
-                drop(sender.blocking_send(Err(error)));
-            }
+            write(output, manifest, &saved, for_consul)
         });
-        self.spools.relay(ReceiverStream::new(pieces), move || state.pinned_bytes())
+        // The channel also ends if the writer panics.
+        let failure = stream::once(writer).filter_map(async |result| result.map_err(io::Error::from).flatten().err());
+        let pieces = ReceiverStream::new(pieces).map(Ok).chain(failure.map(Err));
+        self.spools.relay(pieces, move || state.pinned_bytes())
     }
 }
 
@@ -88,11 +89,11 @@ async fn report_omissions(state: Arc<StateWithKeys>) -> Result<Vec<String>, AskE
 }
 
 /// Sends all written bytes to a channel.
-struct ChannelWriter<'a>(&'a mpsc::Sender<io::Result<Bytes>>);
+struct ChannelWriter<'a>(&'a mpsc::Sender<Bytes>);
 
 impl Write for ChannelWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        let sent = self.0.blocking_send(Bytes::copy_from_slice(bytes));
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
         Ok(bytes.len())
     }

@@ -1,7 +1,7 @@
 //! Hands the leadership over if the leader cannot store its log. Raft does not notice that, because the other servers commit without it.
 //! If their disks are as slow, they commit nothing, and it stays.
 //!
-//! A leader whose disk is nearly full hands over too, but only once: the other disks may be as full.
+//! A leader whose disk is nearly full hands over too, but only once a minute: the other disks may be as full.
 
 use std::time::Duration;
 
@@ -13,17 +13,18 @@ use crate::raft::RaftNode;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long an entry may be committed before the leader has stored it. Writes wait no longer for a full queue, so it is below their limits.
 const LIMIT: Duration = Duration::from_secs(4);
+/// The least time between two attempts to hand over because of a full disk.
+const FULL_DISK_PAUSE: Duration = Duration::from_mins(1);
 
 pub fn start(raft: RaftNode, tasks: &Tasks) {
     tasks.spawn_cancellable(async move {
         let mut unstored = None;
         let mut since = Instant::now();
-        let mut handed_over_for = None;
+        let mut next_attempt = Instant::now();
         loop {
             next_tick(INTERVAL).await;
-            let shortage = raft.disk_nearly_full_since();
-            if shortage.is_some() && shortage != handed_over_for && raft.is_leader() {
-                handed_over_for = shortage;
+            if raft.is_disk_nearly_full() && raft.is_leader() && Instant::now() >= next_attempt {
+                next_attempt = Instant::now() + FULL_DISK_PAUSE;
                 // A single server has no successor.
                 drop(raft.transfer_leadership(None).await);
             }

@@ -37,6 +37,7 @@ mod catch_ups;
 mod command_metrics;
 mod contact;
 pub mod data_dir;
+mod disk_room;
 mod election_hold;
 mod environment;
 mod epochs;

@@ -20,10 +20,14 @@ pub(super) fn floor(disk: &Disk) -> u64 {
     MAX_FLOOR_BYTES.min(disk.reserve() / 2)
 }
 
+pub(super) fn is_nearly_full(disk: &Disk) -> bool {
+    disk.free <= floor(disk)
+}
+
 /// Removes the file from this directory if the disk is nearly full.
 pub(super) fn release(directory: &Path) -> io::Result<()> {
-    let is_nearly_full = host::disk(directory).is_ok_and(|disk| disk.free < floor(&disk));
-    if is_nearly_full { durable_files::remove(&directory.join(FILE)) } else { Ok(()) }
+    let is_needed = host::disk(directory).is_ok_and(|disk| is_nearly_full(&disk));
+    if is_needed { durable_files::remove(&directory.join(FILE)) } else { Ok(()) }
 }
 
 /// Measures the disk, and creates the file if there is room. The room of a missing file does not count as free.
@@ -34,7 +38,7 @@ pub(super) fn renew(directory: &Path) -> io::Result<Disk> {
     let missing = bytes.saturating_sub(fs::metadata(&path).map_or(0, |file| file.len()));
     disk.free = disk.free.saturating_sub(missing);
 
-    if missing > 0 && disk.free >= floor(&disk) {
+    if missing > 0 && !is_nearly_full(&disk) {
         let file = durable_files::open_or_create(&path, File::options().write(true));
         if let Err(error) = file.and_then(|file| files::allocate(&file, bytes)) {
             tracing::debug!(%error, "cannot reserve room for the next start; retrying");

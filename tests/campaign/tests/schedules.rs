@@ -1,4 +1,4 @@
-//! Each kept schedule is a test. The tier `release` also tries new seeds.
+//! Each kept schedule is a test. The tier `release` has those that take several minutes, and also tries new seeds.
 
 use std::{fs, path::Path, process::ExitCode};
 
@@ -8,7 +8,9 @@ use lictor_tests::{binary, child, command::attempt, former, installed, namespace
 fn main() -> ExitCode {
     let mut tests = vec![Trial::test("new_seeds__release", || campaign(&["run", "--runs", "4"], |_| true))];
     for file in source::files(&source::root().join("tests/campaign/schedules"), "schedule") {
-        let name = format!("{}__cluster", file.file_name().unwrap_or_default().display());
+        let is_long = file.parent().is_some_and(|folder| folder.ends_with("long"));
+        let tier = if is_long { "release" } else { "cluster" };
+        let name = format!("{}__{tier}", file.file_name().unwrap_or_default().display());
         tests.push(Trial::test(name, move || replay(&file)));
     }
     libtest_mimic::run(&Arguments::from_args(), tests).exit_code()

@@ -1,6 +1,6 @@
 //! A server with a full disk acknowledges no write that it cannot store and exits with an error. After space is freed
-//! it has everything that it acknowledged. The other servers continue without it. A server does not fill its disk with
-//! keys, starts on a full one, and returns the space of deleted data.
+//! it has everything that it acknowledged. A server does not fill its own disk, neither as the leader nor as a
+//! follower. It starts on a full one, and returns the space of deleted data.
 //!
 //! The data directory is a small in-memory file system in a mount namespace. This needs root, or a kernel that allows
 //! unprivileged user namespaces; elsewhere the test is skipped.
@@ -103,8 +103,10 @@ fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
     });
 
     let ballast = take_the_rest(&agent);
-    // A nearly full disk does not refuse small registrations.
     let registered = (0..DISK_BYTES >> 12).take_while(|number| register(&agent, *number, 4000).is_ok()).count();
+    // No deletion is refused.
+    let deletion = format!("/v1/kv/{}", "k".repeat(4000));
+    assert!((0..DISK_BYTES >> 12).any(|_| agent.http().require("DELETE", &deletion, b"").is_err()));
     ends_loudly(&mut agent);
 
     fs::remove_file(&ballast).unwrap();
@@ -118,7 +120,7 @@ fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
 }
 
 #[test]
-fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
+fn a_follower_with_a_smaller_disk_falls_behind_and_starts_again() {
     if !enter_test() {
         return;
     }
@@ -137,23 +139,28 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
         let transfer = cluster.servers[0].http().require("POST", &path, b"");
         wait::ensure(cluster.leader() == 0, || format!("{transfer:?}"))
     });
-    // Writes through another server. Writes acknowledged after the first server has exited are on the disks of the
-    // other two.
-    let [first, second, _] = &mut cluster.servers[..] else { panic!("three servers") };
-    let mut after = 0;
+    let [first, second, third] = &mut cluster.servers[..] else { panic!("three servers") };
+    let mut written = 0;
     let acknowledged = fill(second, "full", |is_acknowledged| {
-        after += usize::from(is_acknowledged && first.ends_within(Duration::ZERO));
-        after >= 10
+        written += usize::from(is_acknowledged);
+        written * VALUE_BYTES > DISK_BYTES
     });
-    ends_loudly(first);
+    let refusals = || [&*second, &*third].map(|server| server.log().matches("no room for the entries").count());
+    wait::until("it refuses entries", LIMIT, || wait::ensure(refusals() != [0, 0], || first.log()));
     has_all(second, &acknowledged);
+
+    for _ in 0..2 {
+        assert!(!first.ends_within(Duration::from_secs(2)), "{}", first.log());
+        first.kill();
+        first.start();
+        first.wait_for_http();
+    }
+    doctor::wait_for(second, &[("error disk", "no room for more data")]);
 
     fs::remove_file(&ballast).unwrap();
     let size = format!("remount,size={}", 4 * DISK_BYTES);
     let larger = child::command("mount").args(["-o", &size]).arg(first.data_directory()).status().unwrap();
     assert!(larger.success());
-    cluster.servers[0].start();
-    cluster.settle();
     wait::until("it has caught up", LIMIT, || {
         let last = acknowledged.last().unwrap();
         let answer = cluster.servers[0].http().get(&format!("/v1/kv/{last}?stale"))?;
@@ -224,24 +231,39 @@ fn a_server_that_has_filled_its_disk_starts_and_can_be_emptied() {
     assert!(agent.data_directory().join("raft/reserve").exists());
 }
 
-#[test]
-fn large_registrations_do_not_fill_the_disk() {
-    if !enter_test() {
-        return;
-    }
+/// Registers nodes until that is refused. Then the server must start twice, and take a deletion.
+fn fill_with_registrations(output_bytes: usize, ballast_bytes: usize) {
     let agent = Agent::server("server-1", 1);
     mount(&agent.data_directory());
     let mut agent = agent.started();
-    let output_bytes = 16_000;
-    let mut errors = (0..DISK_BYTES / output_bytes).filter_map(|number| register(&agent, number, output_bytes).err());
-    assert!(errors.any(|error| error.contains("the leader's disk is nearly full")));
+    fs::write(agent.data_directory().join("ballast"), vec![0; ballast_bytes]).unwrap();
 
-    agent.kill();
-    agent.start();
-    agent.wait_for_http();
+    let mut numbers = 0..DISK_BYTES / output_bytes;
+    for _ in 0..2 {
+        let mut errors = numbers.by_ref().filter_map(|number| register(&agent, number, output_bytes).err());
+        assert!(errors.any(|error| error.contains("the leader's disk is nearly full")));
+        agent.kill();
+        agent.start();
+        agent.wait_for_http();
+    }
+    assert!(agent.http().json("/v1/catalog/node/node-0").unwrap().is_object());
     wait::until("a node is deregistered", LIMIT, || {
         agent.http().require("PUT", "/v1/catalog/deregister", br#"{"Node": "node-0"}"#)
     });
+}
+
+#[test]
+fn large_registrations_do_not_fill_the_disk() {
+    if enter_test() {
+        fill_with_registrations(16_000, 0);
+    }
+}
+
+#[test]
+fn small_registrations_do_not_fill_the_disk() {
+    if enter_test() {
+        fill_with_registrations(4000, DISK_BYTES * 2 / 3);
+    }
 }
 
 #[test]

@@ -11,8 +11,9 @@ use super::FileEntry;
 pub(super) struct Page {
     #[serde(default)]
     contents: Vec<Object>,
+    /// Some services capitalize it.
     #[serde(default)]
-    is_truncated: bool,
+    is_truncated: String,
     #[serde(default)]
     pub next_continuation_token: String,
 }
@@ -46,7 +47,7 @@ impl Page {
             return Err(InvalidPage::OtherDocument);
         }
         let page: Self = quick_xml::de::from_str(text)?;
-        if page.is_truncated && page.next_continuation_token.is_empty() {
+        if page.is_truncated.trim().eq_ignore_ascii_case("true") && page.next_continuation_token.is_empty() {
             return Err(InvalidPage::CutShort(page.contents.len()));
         }
         Ok(page)

@@ -120,6 +120,7 @@ async fn a_list_that_is_cut_short_is_an_error() {
     for (last, expected) in [
         (list(&truncated), "the list is cut short after 1 files"),
         (list(&format!("{truncated}<NextContinuationToken/>")), "the list is cut short after 1 files"),
+        (list(&truncated.replace("true", "True")), "the list is cut short after 1 files"),
         (page("x2", "n"), "page 2 of the list leads back to an earlier page"),
         (ok(&format!("<ListBucketResult>{}", file("x2"))), "the list is invalid"),
     ] {

@@ -41,6 +41,8 @@ const PIECE_BYTES: usize = 256 << 10;
 const NOT_ADMITTED: tonic::Code = tonic::Code::Aborted;
 /// The status if the sender or the recipient is below the cluster's level.
 const TOO_OLD: tonic::Code = tonic::Code::OutOfRange;
+/// The status with which a server refuses entries that would fill its disk.
+const NO_ROOM: tonic::Code = tonic::Code::ResourceExhausted;
 const NO_SUCH_METHOD: &str = "no such method";
 
 /// A method with one request and one response.

@@ -53,7 +53,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD, commit_notices,
+    MAX_MESSAGE_BYTES, Method, NO_ROOM, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD, commit_notices,
     direct::{self, DirectConnection},
     frame::RawCodec,
     peer_log::PeerLog,
@@ -465,8 +465,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let entries = rpc.entries.len();
         let leader = rpc.vote;
         let previous = rpc.prev_log_id;
-        let answer = self.append(rpc).await.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error));
-        self.peers.log.appended(self.target, &self.member_address, leader, previous, &answer);
+        let answer = self.append(rpc).await;
+        let lacks_room = matches!(&answer, Err(CallError::Failed(status)) if status.code() == NO_ROOM);
+        let answer = answer.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error));
+        match &answer {
+            Err(error) if lacks_room => self.peers.log.lacks_room(&self.member_address, error),
+            _ => self.peers.log.appended(self.target, &self.member_address, leader, previous, &answer),
+        }
         let answer = answer?;
 
         let histogram = if entries == 0 { &RAFT_HEARTBEAT } else { &RAFT_APPEND_ENTRIES };

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use lictor_telemetry::log_interval::LogInterval;
 use openraft::{
     errors::{RPCError, StreamingError},
     raft::{AppendError, AppendResult},
@@ -37,6 +38,14 @@ impl PeerLog {
         let peer = log.peers.entry(id).or_default();
         if let (Some(error), false) = (error, std::mem::replace(&mut peer.is_transfer_failing, error.is_some())) {
             tracing::warn!(server, %error, "cannot send a snapshot to server; retrying");
+        }
+    }
+
+    /// Records that a server has refused entries. It still takes heartbeats, so its state would change with each request.
+    pub fn lacks_room(&self, server: &str, error: &RPCError<TypeConfig>) {
+        static WARNINGS: LogInterval = LogInterval::seconds(60);
+        if WARNINGS.is_over() {
+            tracing::warn!(server, %error, "cannot replicate to server; retrying");
         }
     }
 

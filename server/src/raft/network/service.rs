@@ -13,6 +13,7 @@ use std::{
 use bytes::Bytes;
 use lictor_base::tasks::Tasks;
 use lictor_proto::connection::ConnectInfo;
+use lictor_sys::host::Disk;
 use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
@@ -31,7 +32,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NO_SUCH_METHOD, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD,
+    MAX_MESSAGE_BYTES, Method, NO_ROOM, NO_SUCH_METHOD, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD,
     direct::DirectService,
     frame::RawCodec,
     last_append::{Append, LastAppend},
@@ -40,6 +41,7 @@ use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
     contact::LeaderContact,
+    disk_room::DiskRoom,
     environment,
     format::{self, LevelClaim, Trailer},
     levels::{Levels, Mismatch},
@@ -74,6 +76,7 @@ pub(in crate::raft) struct Server {
     pub admission: Arc<Admission>,
     pub levels: Arc<Levels>,
     pub store: Arc<StateStore>,
+    pub disk: Arc<DiskRoom>,
     pub tasks: Tasks,
     pub last_append: LastAppend,
     /// Limits incoming snapshots to one at a time.
@@ -217,6 +220,9 @@ impl Server {
             self.contact.confirm_commit(leader, request.leader_commit, trailer.stamp);
         }
         if !request.entries.is_empty() {
+            if !is_deposed {
+                self.disk.admit_entries(&request.entries).await.map_err(|disk| no_room(&disk))?;
+            }
             self.follow_level(&leader, trailer.levels).await?;
         } else if !is_deposed {
             // A heartbeat brings nothing of the new level. If it waited for a slow disk, the leader would lose its lease.
@@ -318,6 +324,13 @@ fn not_admitted(peer: &str, reason: impl Display) -> Status {
 fn too_old(peer: &str, reason: impl Display) -> Status {
     refusals::report_too_old(peer, &reason);
     Status::new(TOO_OLD, reason.to_string())
+}
+
+fn no_room(disk: &Disk) -> Status {
+    Status::new(
+        NO_ROOM,
+        format!("its disk has no room for the entries ({} MiB free); free some space", disk.free >> 20),
+    )
 }
 
 fn rejected(error: SnapshotError) -> Status {

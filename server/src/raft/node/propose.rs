@@ -3,8 +3,6 @@
 //! openraft's core receives a batch as one message, writes it with one sync and sends it to
 //! each follower in one request, so an additional command costs little more than its bytes.
 
-use std::time::Duration;
-
 use futures_util::StreamExt;
 use lictor_registry::command::{Command, Written};
 use lictor_telemetry::{
@@ -17,17 +15,19 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{ProposeError, RaftNode, disk::AddsData, errors, level::CatchUp};
+use super::{ProposeError, RaftNode, errors, level::CatchUp};
 use crate::raft::{
-    AwaitedAt, MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetrics, environment, proposal::Proposal,
+    AwaitedAt, MAX_PROPOSAL_BYTES, TypeConfig,
+    command_metrics::CommandMetrics,
+    disk_room::{AddsData, ROOM_PAUSE},
+    environment,
+    proposal::Proposal,
 };
 
 /// The most KiB of commands in flight. Further callers wait, within their time limit.
 pub(super) const IN_FLIGHT_KIB: usize = 64 << 10;
 /// The minimum weight of a command in KiB. Limits the number of commands in flight to 4096.
 const MIN_WEIGHT_KIB: usize = 16;
-/// How often a proposal checks whether the log or the disk has room again.
-pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 type Outcome = Result<Written, ProposeError>;
 
@@ -50,9 +50,9 @@ impl RaftNode {
         awaited_at: AwaitedAt,
     ) -> Vec<Result<Written, ProposeError>> {
         let room = match commands.iter().map(AddsData::of).max() {
-            Some(AddsData::Always) => self.inner.disk.wait(self.inner.settings.propose_limit).await,
+            Some(AddsData::Much) => self.inner.disk.wait(self.inner.settings.propose_limit).await,
             // Small ones, such as health results, go on after this time.
-            Some(AddsData::IfLarge) => self.inner.disk.wait(self.inner.settings.lease()).await,
+            Some(AddsData::Little) => self.inner.disk.wait(self.inner.settings.lease()).await,
             Some(AddsData::Never) | None => Ok(()),
         };
         let now = environment::now();
@@ -80,12 +80,11 @@ impl RaftNode {
                 outcomes.push(Some(Err(ProposeError::TooLarge(bytes))));
                 continue;
             }
-            // Only the leader's disk decides.
-            if let Err(error) = &room
-                && adds_data.needs_room(bytes)
+            // A follower names the leader instead.
+            if let Err(error) = self.inner.disk.admit_command(adds_data, bytes, &room)
                 && self.is_leader()
             {
-                outcomes.push(Some(Err(error.clone())));
+                outcomes.push(Some(Err(error)));
                 continue;
             }
             kib += (bytes >> 10).max(MIN_WEIGHT_KIB);

@@ -74,7 +74,7 @@ impl RaftNode {
             raft,
             log: log_reader,
             store,
-            disk: super::disk::DiskRoom::default(),
+            disk: Arc::default(),
             contact,
             leader_connection: Arc::new(LatestConnection::none()),
             admission,

@@ -225,7 +225,7 @@ impl StateStore {
                 deleted_bytes += size;
             }
             if bytes > room {
-                let is_filled_by_others = disk.free < reserve::floor(disk) && !fills_disk(self.allocated_bytes(), disk);
+                let is_filled_by_others = reserve::is_nearly_full(disk) && !fills_disk(self.allocated_bytes(), disk);
                 let is_for_deletions = deleted_bytes > bytes / 2 && !is_filled_by_others;
                 return Some(Deferral { free: disk.free, is_for_deletions });
             }

@@ -1,7 +1,7 @@
 //! Slow followers and clients get all keys, and keep no old version of the database, which would grow with every write.
 
 use std::{
-    io::{Read, Write},
+    io::{ErrorKind, Read, Write},
     net::TcpStream,
     time::Duration,
 };
@@ -124,6 +124,18 @@ fn slow_downloads_keep_no_version_and_are_complete() {
     assert_eq!(serde_json::from_slice::<Vec<Value>>(&listing).unwrap().len(), KEYS);
     server.http().with_time_out(LIMIT).require("PUT", "/v1/snapshot", &snapshot).unwrap();
     assert_eq!(server.http().json("/v1/kv/large/?keys").unwrap().as_array().unwrap().len(), KEYS);
+}
+
+#[test]
+fn a_cut_download_does_not_look_complete() {
+    let mut cluster = cluster(1, 0);
+    let server = &mut cluster.servers[0];
+    write_keys(server);
+
+    let mut snapshot = begin_download(server, "/v1/snapshot");
+    server.terminate();
+    let ended = snapshot.read_to_end(&mut Vec::new());
+    assert_eq!(ended.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod descriptors;
 mod paced;
 pub mod resets;
 mod turns;
+mod unsent;
 
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -29,6 +30,7 @@ pub use self::{
     descriptors::{Port, open_files, raise_descriptors, share},
     paced::Paced,
     turns::{Turn, Turns},
+    unsent::keeping,
 };
 
 /// A rate limit.

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
-use lictor_net::limits::{Claimant, Exhausted, Lease, cache_bytes};
+use lictor_net::limits::{Claimant, Exhausted, Lease, cache_bytes, keeping};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -102,21 +102,9 @@ impl SharedBody {
     /// Keeps a counted body until these bytes of it are sent. Until then, other clients can share a large one.
     pub fn send(self: Arc<Self>, bytes: Bytes, lease: Option<Arc<Lease>>) -> Bytes {
         match lease {
-            Some(lease) => Bytes::from_owner(BeingSent { bytes, _body: self, _lease: lease }),
+            Some(lease) => keeping(bytes, (self, lease)),
             None => bytes,
         }
-    }
-}
-
-struct BeingSent {
-    bytes: Bytes,
-    _body: Arc<SharedBody>,
-    _lease: Arc<Lease>,
-}
-
-impl AsRef<[u8]> for BeingSent {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

@@ -29,13 +29,18 @@ use std::{
     future::poll_fn,
     io,
     net::IpAddr,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::Poll,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, request::Parts, uri::PathAndQuery};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Version, request::Parts, uri::PathAndQuery,
+};
 use hyper::{body::Body as _, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use lictor_acl::Credential;
@@ -181,20 +186,35 @@ impl Server {
             }
         }
 
-        let stopping = self.stopping.clone();
+        let is_http_10 = AtomicBool::new(false);
+        let ended = self.serve_http1(&mut stream, peer, &is_http_10).await;
+        if let Err(error) = ended {
+            // Invalid requests and disconnecting clients do not concern the operator.
+            tracing::debug!(%error, "connection ended");
+            // In HTTP/1.0, the end of the connection is also that of a complete body. TLS has its own mark for it.
+            if let Either::Left(Either::Left(tcp)) = &stream
+                && is_http_10.load(Ordering::Relaxed)
+            {
+                drop(tcp.set_zero_linger());
+            }
+        }
+    }
+
+    /// Fails if the connection ends within a response. `is_http_10` gets the version of the last request.
+    async fn serve_http1(&self, stream: &mut Stream, peer: Option<IpAddr>, is_http_10: &AtomicBool) -> io::Result<()> {
         let phase = RequestPhase::default();
         let is_tls = matches!(stream, Either::Right(_));
         let stream = TimeoutStream::new(stream, TIMEOUTS, phase.clone());
         let service_phase = phase.clone();
         let service = service_fn(move |request: hyper::Request<_>| {
-            let server = self.clone();
+            is_http_10.store(request.version() == Version::HTTP_10, Ordering::Relaxed);
             let in_progress = service_phase.begin();
             let is_pipelined = service_phase.is_pipelined();
             async move {
                 if is_pipelined {
                     tokio::task::yield_now().await;
                 }
-                let response = server.handle_request(request.map(Incoming::Left), peer, is_tls).await;
+                let response = self.handle_request(request.map(Incoming::Left), peer, is_tls).await;
                 Ok::<_, !>(response.map(|body| ResponseBody::new(body, in_progress)))
             }
         });
@@ -208,26 +228,20 @@ impl Server {
 
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
-            () = stopping.cancelled() => {
+            () = self.stopping.cancelled() => {
                 // hyper would close a connection whose first request is still on its way. Clients do not repeat that one.
                 let first_request = poll_fn(|context| match connection.as_mut().poll(context) {
                     Poll::Pending if phase.has_begun() => Poll::Ready(None),
                     polled => polled.map(Some),
                 });
                 if let Ok(Some(_)) = tokio::time::timeout(GRACE, first_request).await {
-                    return;
+                    return Ok(());
                 }
                 connection.as_mut().graceful_shutdown();
-                match tokio::time::timeout(DRAIN_TIMEOUT, connection).await {
-                    Ok(ended) => ended,
-                    Err(_) => return tracing::debug!("connection closed with an unsent response"),
-                }
+                tokio::time::timeout(DRAIN_TIMEOUT, connection).await?
             }
         };
-        if let Err(error) = ended {
-            // Invalid requests and disconnecting clients do not concern the operator.
-            tracing::debug!(%error, "connection ended");
-        }
+        ended.map_err(io::Error::other)
     }
 
     /// Answers a request of either version of HTTP, and records it in the trace, the audit log and the metrics.
