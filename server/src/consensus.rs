@@ -158,9 +158,10 @@ impl From<ProposeError> for AskError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => Self::NotLeader { leader: rpc(leader) },
-            ProposeError::TooLarge(_) | ProposeError::DiskFull { .. } | ProposeError::NotUpgraded { .. } => {
-                Self::Rejected(error.to_string())
-            }
+            ProposeError::TooLarge(_)
+            | ProposeError::DiskFull { .. }
+            | ProposeError::FollowersFull { .. }
+            | ProposeError::NotUpgraded { .. } => Self::Rejected(error.to_string()),
             ProposeError::TimedOut(_) | ProposeError::LeadershipLost { .. } | ProposeError::Stopped(_) => {
                 Self::Unknown(error.to_string())
             }

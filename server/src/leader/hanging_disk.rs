@@ -1,7 +1,7 @@
 //! Hands the leadership over if the leader cannot store its log. Raft does not notice that, because the other servers commit without it.
 //! If their disks are as slow, they commit nothing, and it stays.
 //!
-//! A leader whose disk is nearly full hands over too, but only once a minute: the other disks may be as full.
+//! A leader whose disk is nearly full hands over too, if the others have room.
 
 use std::time::Duration;
 
@@ -23,7 +23,11 @@ pub fn start(raft: RaftNode, tasks: &Tasks) {
         let mut next_attempt = Instant::now();
         loop {
             next_tick(INTERVAL).await;
-            if raft.is_disk_nearly_full() && raft.is_leader() && Instant::now() >= next_attempt {
+            if raft.is_disk_nearly_full()
+                && raft.is_leader()
+                && raft.have_followers_room()
+                && Instant::now() >= next_attempt
+            {
                 next_attempt = Instant::now() + FULL_DISK_PAUSE;
                 // A single server has no successor.
                 drop(raft.transfer_leadership(None).await);

@@ -19,7 +19,7 @@ use lictor_registry::{
 };
 use tokio::{task::JoinError, time::timeout};
 
-use crate::raft::RaftNode;
+use crate::raft::{HistoryPressure, RaftNode};
 
 /// The longest time between two comparisons of the timeline with its limits.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
@@ -80,21 +80,23 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
     });
 }
 
-/// Makes room on the leader's disk. A deletion moves its values to the timeline, so it frees nothing until they expire.
+/// Makes room on the servers' disks. A deletion moves its values to the timeline, so it frees nothing until they expire.
 /// A disk that other programs have filled costs no entries.
 fn early_expiry(state: &StateWithKeys, retention: Retention, raft: &RaftNode) -> Option<TimelineCommand> {
     static WARNING: Once = Once::new();
     let now = Time::now();
-    let expiry = if raft.lacks_room_for_deleted_values() {
-        // The values that do not fit are the newest, so all versions expire.
-        let all = state.expiry(Retention { max_age: Duration::ZERO, max_bytes: u64::MAX }, now);
-        all.filter(|expiry| matches!(expiry, TimelineCommand::Expire(Log::Versions, _)))?
-    } else if raft.database_fills_disk() {
-        let limits = iter::successors(Some(retention.max_bytes), |bytes| Some(bytes / 8 * 7));
-        let mut limits = limits.take_while(|bytes| *bytes >= MIN_SHORTENED_BYTES);
-        limits.find_map(|max_bytes| state.expiry(Retention { max_bytes, ..retention }, now))?
-    } else {
-        return None;
+    let expiry = match raft.history_pressure() {
+        HistoryPressure::None => return None,
+        HistoryPressure::OldestEntries => {
+            let limits = iter::successors(Some(retention.max_bytes), |bytes| Some(bytes / 8 * 7));
+            let mut limits = limits.take_while(|bytes| *bytes >= MIN_SHORTENED_BYTES);
+            limits.find_map(|max_bytes| state.expiry(Retention { max_bytes, ..retention }, now))?
+        }
+        HistoryPressure::DeletedValues => {
+            // The values that do not fit are the newest, so all versions expire.
+            let all = state.expiry(Retention { max_age: Duration::ZERO, max_bytes: u64::MAX }, now);
+            all.filter(|expiry| matches!(expiry, TimelineCommand::Expire(Log::Versions, _)))?
+        }
     };
     WARNING.call_once(|| tracing::warn!("the disk has no room for the history; its oldest entries expire early"));
     Some(expiry)

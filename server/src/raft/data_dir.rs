@@ -29,7 +29,7 @@ use super::{
     admission::CLUSTER_FILE,
     fail_point::FailPoint,
     migration::{self, FORMER_FORMAT, MigrationError},
-    reserve,
+    room::reserve,
 };
 
 /// The format version of a directory without a level, and with one.

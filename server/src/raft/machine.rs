@@ -181,6 +181,7 @@ impl Machine {
             let _ = timeout(COMMIT_INDEX_LIMIT, self.log.store_commit_index(self.applied)).await;
         }
 
+        self.store.count_changed_topics(batch.touched.len() as i64);
         if batch.replaced {
             self.replace_view();
         } else {
@@ -244,7 +245,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
-        SnapshotBuilder { state: Stored { meta, state: self.state.clone() }, store: self.store.clone() }
+        let state = Stored { meta, state: self.state.clone() };
+        SnapshotBuilder { state, changed_topics: self.store.changed_topics(), store: self.store.clone() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
@@ -271,6 +273,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
 /// Writes the state to the store, as it was when the builder was created. The log can then be purged.
 pub(super) struct SnapshotBuilder {
     state: Stored,
+    /// The store's count at that time.
+    changed_topics: i64,
     store: Arc<StateStore>,
 }
 
@@ -282,7 +286,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let state = std::mem::take(&mut self.state);
         let meta = state.meta.clone();
         let store = self.store.clone();
-        let commit = move || store.commit_if_it_fits(state).and_then(|()| store.snapshot());
+        let changed_topics = self.changed_topics;
+        let commit = move || {
+            if store.commit_if_it_fits(state)? {
+                store.count_changed_topics(-changed_topics);
+            }
+            store.snapshot()
+        };
         let snapshot = environment::blocking(commit).await??;
         // Not even the first commit may have fitted. Raft then reads only the `meta`, which names no entry.
         let snapshot = snapshot.unwrap_or_else(|| {
@@ -311,7 +321,7 @@ mod tests {
         assert!(store.store_keys(&mut state.state));
         store.commit(stored(30)).unwrap();
 
-        let mut builder = SnapshotBuilder { state, store: store.clone() };
+        let mut builder = SnapshotBuilder { state, changed_topics: 0, store: store.clone() };
         let snapshot = builder.build_snapshot().await.unwrap();
         assert_eq!(snapshot.meta.last_log_id, stored(50).meta.last_log_id);
         assert_eq!(store.oldest_reader(), Duration::ZERO);

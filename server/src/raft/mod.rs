@@ -37,7 +37,6 @@ mod catch_ups;
 mod command_metrics;
 mod contact;
 pub mod data_dir;
-mod disk_room;
 mod election_hold;
 mod environment;
 mod epochs;
@@ -51,7 +50,7 @@ mod network;
 mod node;
 mod proposal;
 mod recovery;
-mod reserve;
+mod room;
 mod snapshot;
 mod store;
 #[cfg(test)]
@@ -72,6 +71,7 @@ pub use self::{
     },
     proposal::{AwaitedAt, MAX_PROPOSAL_BYTES},
     recovery::{RecoveryError, check_peers_file},
+    room::HistoryPressure,
     store::StoreError,
 };
 

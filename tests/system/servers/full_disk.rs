@@ -87,6 +87,15 @@ fn has_all(agent: &Agent, keys: &[String]) {
     }
 }
 
+fn let_the_first_server_lead(cluster: &Cluster) {
+    let id = cluster.servers[0].http().json("/v1/agent/self").unwrap()["Config"]["NodeID"].clone();
+    wait::until("the first server leads", LIMIT, || {
+        let path = format!("/v1/operator/raft/transfer-leader?id={}", id.as_str().unwrap());
+        let transfer = cluster.servers[0].http().require("POST", &path, b"");
+        wait::ensure(cluster.leader() == 0, || format!("{transfer:?}"))
+    });
+}
+
 #[test]
 fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
     if !enter_test() {
@@ -133,12 +142,7 @@ fn a_follower_with_a_smaller_disk_falls_behind_and_starts_again() {
     let ballast = cluster.servers[0].data_directory().join("raft").join("ballast");
     fs::write(&ballast, vec![0; DISK_BYTES / 2]).unwrap();
     // As the leader, it would refuse keys until it has handed over.
-    let id = cluster.servers[0].http().json("/v1/agent/self").unwrap()["Config"]["NodeID"].clone();
-    wait::until("the first server leads", LIMIT, || {
-        let path = format!("/v1/operator/raft/transfer-leader?id={}", id.as_str().unwrap());
-        let transfer = cluster.servers[0].http().require("POST", &path, b"");
-        wait::ensure(cluster.leader() == 0, || format!("{transfer:?}"))
-    });
+    let_the_first_server_lead(&cluster);
     let [first, second, third] = &mut cluster.servers[..] else { panic!("three servers") };
     let mut written = 0;
     let acknowledged = fill(second, "full", |is_acknowledged| {
@@ -267,6 +271,94 @@ fn small_registrations_do_not_fill_the_disk() {
 }
 
 #[test]
+fn health_results_go_on_when_new_registrations_are_refused() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let agent = agent.started();
+    let http = agent.http();
+    let web = json!({"Name": "web", "Check": {"CheckID": "web", "TTL": "1h", "Status": "passing"}});
+    http.put("/v1/agent/service/register", &web).unwrap();
+
+    // Between a quarter and a half of the floor remain.
+    let disk = rustix::fs::statvfs(agent.data_directory()).unwrap();
+    let free = usize::try_from(disk.f_bavail * disk.f_frsize).unwrap();
+    fs::write(agent.data_directory().join("ballast"), vec![0; free - DISK_BYTES / 42]).unwrap();
+    let mut numbers = 0..;
+    wait::until("a registration is refused", LIMIT, || {
+        let result = register(&agent, numbers.next().unwrap(), 1);
+        wait::ensure(result.as_ref().is_err_and(|error| error.contains("nearly full")), || format!("{result:?}"))
+    });
+
+    http.require("PUT", "/v1/agent/check/fail/web", b"").unwrap();
+    wait::until("the catalog has the result", LIMIT, || {
+        let checks = http.json("/v1/health/checks/web?consistent")?;
+        wait::ensure(checks[0]["Status"] == "critical", || checks.to_string())
+    });
+}
+
+#[test]
+fn scattered_small_keys_do_not_fill_the_disk() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1).argument("-hcl=history { enabled = false }");
+    mount(&agent.data_directory());
+    let mut agent = agent.started();
+    fs::write(agent.data_directory().join("ballast"), vec![0; DISK_BYTES / 2]).unwrap();
+
+    // A commit copies a page for each of them.
+    let mut numbers = 0_u32..;
+    for _ in 0..2 {
+        let http = agent.http();
+        wait::until("keys are refused", 2 * LIMIT, || {
+            let keys =
+                numbers.by_ref().take(64).map(|number| format!("app/{:010}", number.wrapping_mul(2_654_435_761)));
+            let writes = keys.map(|key| json!({"KV": {"Verb": "set", "Key": key, "Value": "eHh4".repeat(50)}}));
+            let result = http.put("/v1/txn", &writes.collect());
+            assert!(!agent.ends_within(Duration::ZERO), "{}", agent.log());
+            wait::ensure(result.as_ref().is_err_and(|error| error.contains("nearly full")), || format!("{result:?}"))
+        });
+        agent.kill();
+        agent.start();
+        agent.wait_for_http();
+    }
+
+    let http = agent.http();
+    wait::until("the keys are deleted", LIMIT, || http.require("DELETE", "/v1/kv/app/?recurse", b""));
+    wait::until("keys can be written again", LIMIT, || http.require("PUT", "/v1/kv/more", b"1"));
+}
+
+#[test]
+fn a_leader_takes_no_keys_that_most_followers_cannot_store() {
+    if !enter_test() {
+        return;
+    }
+    let cluster = Cluster::start_with(3, 0, |agent| {
+        if agent.name != "server-1" {
+            mount(&agent.data_directory());
+        }
+        agent
+    });
+    let_the_first_server_lead(&cluster);
+
+    let leader = &cluster.servers[0];
+    let http = leader.http();
+    let mut rounds = 0;
+    wait::until("keys are refused", LIMIT, || {
+        rounds += 1;
+        fill(leader, &format!("full/{rounds}"), |is_acknowledged| !is_acknowledged);
+        let refusal = http.send("PUT", "/v1/kv/more", &[], b"1")?.text();
+        wait::ensure(refusal.contains("the disks of the followers are nearly full"), || refusal)
+    });
+
+    http.require("DELETE", "/v1/kv/full/?recurse", b"").unwrap();
+    wait::until("keys can be written again", LIMIT, || http.require("PUT", "/v1/kv/more", b"1"));
+}
+
+#[test]
 fn another_program_that_fills_the_disk_for_a_while_costs_no_history() {
     if !enter_test() {
         return;
@@ -337,9 +429,9 @@ fn the_doctor_and_the_metrics_show_a_filling_disk() {
     agent.http().require("PUT", "/v1/kv/still", b"written").unwrap();
 }
 
-#[test]
-fn the_space_of_a_deleted_tree_returns_while_the_server_runs() {
-    let mut agent = Agent::server("server-1", 1).argument("-hcl=history { max_bytes = 1048576 }").started();
+/// Stores 35 MB below `tree/`, and deletes these paths. The space must return.
+fn delete_and_await_space(history: &str, paths: impl IntoIterator<Item = String>) {
+    let mut agent = Agent::server("server-1", 1).argument(&format!("-hcl=history {{ {history} }}")).started();
     let database = agent.data_directory().join("raft/state.redb");
     let allocated = || fs::metadata(&database).unwrap().blocks() * 512;
     let kept = fill(&agent, "kept", |is_acknowledged| is_acknowledged);
@@ -349,14 +441,28 @@ fn the_space_of_a_deleted_tree_returns_while_the_server_runs() {
     wait::until("the tree is stored", LIMIT, || wait::ensure(allocated() > 24 << 20, || allocated().to_string()));
 
     // No write follows.
-    agent.http().require("DELETE", "/v1/kv/tree/?recurse", b"").unwrap();
-    wait::until("the space has returned", LIMIT, || wait::ensure(allocated() < 4 << 20, || allocated().to_string()));
+    for path in paths {
+        agent.http().require("DELETE", &path, b"").unwrap();
+    }
+    wait::until("the space has returned", 2 * LIMIT, || {
+        wait::ensure(allocated() < 4 << 20, || allocated().to_string())
+    });
     has_all(&agent, &kept);
 
     agent.kill();
     agent.start();
     agent.wait_for_http();
     has_all(&agent, &kept);
+}
+
+#[test]
+fn the_space_of_a_deleted_tree_returns_while_the_server_runs() {
+    delete_and_await_space("max_bytes = 1048576", ["/v1/kv/tree/?recurse".into()]);
+}
+
+#[test]
+fn the_space_of_single_keys_returns_while_the_server_runs() {
+    delete_and_await_space("enabled = false", (0..70).map(|number| format!("/v1/kv/tree/{number}")));
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! The bytes around the body of a message.
 //!
 //! - A request has the Raft ID of its target, the body, and a [`Trailer`].
-//! - A response has the body, the last entry that the server knows to be committed, and a [`LevelClaim`].
+//! - A response has the body, the last entry that the server knows to be committed, a [`LevelClaim`], and the [`Room`] of its disk.
 
 use bytes::Bytes;
 use lictor_registry::{level::ClusterLevel, lineage::Lineage};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::LogId;
+use crate::raft::room::Room;
 
 pub(crate) type EncodeError = postcard::SerializerError<!, !>;
 pub(crate) type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, !>;
@@ -71,8 +72,9 @@ pub(crate) fn encode_response(
     body: &impl Serialize,
     committed: Option<LogId>,
     levels: LevelClaim,
+    room: Option<Room>,
 ) -> Result<Bytes, EncodeError> {
-    encode(&(body, committed, levels))
+    encode(&(body, committed, levels, room))
 }
 
 fn encode(message: &impl Serialize) -> Result<Bytes, EncodeError> {
@@ -93,8 +95,10 @@ pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> Result<(T, 
 
 pub(crate) fn decode_response<T: DeserializeOwned>(
     response: &[u8],
-) -> Result<(T, Option<LogId>, LevelClaim), DecodeError> {
-    postcard::from_bytes(response)
+) -> Result<(T, Option<LogId>, LevelClaim, Option<Room>), DecodeError> {
+    let ((body, committed, levels), rest) = postcard::take_from_bytes(response)?;
+    // COMPAT(0.5.0): it sends no room. Decode all four parts together.
+    Ok((body, committed, levels, postcard::from_bytes(rest).unwrap_or_default()))
 }
 
 /// Postcard cannot skip fields that a later version adds to a lineage.

@@ -19,6 +19,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 use super::*;
+use crate::raft::room::{HistoryPressure, Room};
 use crate::raft::{self, LeaderId, Membership, ServerAddress, StoredMembership, TypeConfig, proposal::Proposal};
 
 /// A name and hexadecimal digits in each line.
@@ -163,16 +164,19 @@ fn whole_messages_keep_their_bytes() {
         encode_request(2, &body(), &sender, claim, stamp).unwrap(),
         followed("whole-request", &[4, 3, 2, 1, 9, 8])
     );
+    let room = Some(Room { free: 9, spare: 8, floor: 7, history: HistoryPressure::DeletedValues });
     assert_eq!(
-        encode_response(&AppendResponse::Success, committed, claim).unwrap(),
-        followed("whole-response", &[4, 3, 2, 1])
+        encode_response(&AppendResponse::Success, committed, claim, room).unwrap(),
+        followed("whole-response", &[4, 3, 2, 1, 1, 9, 8, 7, 2])
     );
 
     // Also from a release that has added more.
     for rest in [&[4, 3, 2, 1, 9, 8][..], &[4, 3, 2, 1, 9, 8, 7]] {
         let request = decode_request(&followed("whole-request", rest));
         assert_eq!(request, Ok((body(), Trailer { sender: sender.clone(), levels: claim, stamp })));
+    }
+    for (rest, room) in [(&[4, 3, 2, 1][..], None), (&[4, 3, 2, 1, 1, 9, 8, 7, 2, 6], room)] {
         let response = decode_response(&followed("whole-response", rest));
-        assert_eq!(response, Ok((AppendResponse::Success, committed, claim)));
+        assert_eq!(response, Ok((AppendResponse::Success, committed, claim, room)));
     }
 }

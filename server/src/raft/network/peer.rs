@@ -66,6 +66,7 @@ use crate::raft::{
     contact::LeaderContact,
     environment, format,
     levels::{Levels, Mismatch},
+    room::DiskRoom,
     snapshot::{Snapshot, SnapshotData},
 };
 
@@ -93,6 +94,7 @@ pub(in crate::raft) struct Peers {
     admission: Arc<Admission>,
     levels: Arc<Levels>,
     contact: Arc<LeaderContact>,
+    disk: Arc<DiskRoom>,
     log: Arc<PeerLog>,
     pub catch_ups: Arc<CatchUps>,
     spools: Arc<Spools>,
@@ -121,6 +123,7 @@ impl Peers {
         admission: Arc<Admission>,
         levels: Arc<Levels>,
         contact: Arc<LeaderContact>,
+        disk: Arc<DiskRoom>,
     ) -> Self {
         Self {
             id: settings.raft_id,
@@ -129,6 +132,7 @@ impl Peers {
             admission,
             levels,
             contact,
+            disk,
             log: Arc::default(),
             catch_ups: Arc::default(),
             spools: Spools::new(settings.data_dir.as_deref()),
@@ -313,10 +317,11 @@ impl Peer {
             Err((TOO_OLD, reason)) => refusals::report_too_old(&self.address(), reason),
             _ => {}
         }
-        let (response, committed, levels) =
+        let (response, committed, levels, room) =
             format::decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
         self.peers.admission.note_committed(committed.map(Into::into));
         self.peers.levels.note(self.target, levels);
+        self.peers.disk.note_report(self.target, room);
         self.peers.levels.check(levels, &self.address()).map_err(|mismatch| self.refuse(&mismatch))?;
         Ok(response)
     }

@@ -13,7 +13,6 @@ use std::{
 use bytes::Bytes;
 use lictor_base::tasks::Tasks;
 use lictor_proto::connection::ConnectInfo;
-use lictor_sys::host::Disk;
 use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
@@ -41,13 +40,13 @@ use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
     contact::LeaderContact,
-    disk_room::DiskRoom,
     environment,
     format::{self, LevelClaim, Trailer},
     levels::{Levels, Mismatch},
     log::LogReader,
     machine::Machine,
     node::LatestConnection,
+    room::{DiskRoom, Room},
     snapshot::{Snapshot, SnapshotData, SnapshotError, SnapshotReceiver},
     store::StateStore,
 };
@@ -156,7 +155,8 @@ impl Server {
     }
 
     fn reply<T: Serialize>(&self, answer: &T) -> Result<Bytes, Status> {
-        format::encode_response(answer, self.admission.committed().map(Into::into), self.levels.own()).map_err(internal)
+        let committed = self.admission.committed().map(Into::into);
+        format::encode_response(answer, committed, self.levels.own(), self.disk.own()).map_err(internal)
     }
 
     fn describe(&self, request: &[u8]) -> Result<Bytes, Status> {
@@ -221,7 +221,7 @@ impl Server {
         }
         if !request.entries.is_empty() {
             if !is_deposed {
-                self.disk.admit_entries(&request.entries).await.map_err(|disk| no_room(&disk))?;
+                self.disk.admit_entries(&request.entries).map_err(no_room)?;
             }
             self.follow_level(&leader, trailer.levels).await?;
         } else if !is_deposed {
@@ -326,10 +326,10 @@ fn too_old(peer: &str, reason: impl Display) -> Status {
     Status::new(TOO_OLD, reason.to_string())
 }
 
-fn no_room(disk: &Disk) -> Status {
+fn no_room(room: Room) -> Status {
     Status::new(
         NO_ROOM,
-        format!("its disk has no room for the entries ({} MiB free); free some space", disk.free >> 20),
+        format!("its disk has no room for the entries ({} MiB free); free some space", room.free >> 20),
     )
 }
 

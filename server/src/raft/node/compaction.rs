@@ -4,7 +4,7 @@ use lictor_sys::host::Disk;
 use openraft::async_runtime::WatchReceiver;
 
 use super::{RaftNode, report::matched};
-use crate::raft::reserve;
+use crate::raft::room::reserve;
 
 /// The most memory for keys that have changed since the state was last stored.
 const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
@@ -23,7 +23,7 @@ impl RaftNode {
     }
 
     /// Stores the state when much of it is only in memory: after a restore, and when many keys have changed. Also
-    /// when it has rows to remove that the state only hides.
+    /// when it has rows to remove that the state only hides, or may free much space.
     async fn store_large_changes(&self) {
         let (log_index, restored, has_many_changes) = self.inner.reader.read_keys(|state| {
             let log_index = state.log_index();
@@ -31,7 +31,7 @@ impl RaftNode {
             (log_index, restored, state.has_pending_removals() || state.changed_key_bytes() > MAX_CHANGED_KEY_BYTES)
         });
         let stored = self.stored_index();
-        if restored > stored || (has_many_changes && log_index > stored) {
+        if restored > stored || (log_index > stored && (has_many_changes || self.inner.store.is_commit_overdue())) {
             // An error means that the node has stopped, which the caller notices.
             drop(self.inner.raft.trigger().snapshot().await);
         }

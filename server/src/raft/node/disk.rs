@@ -1,4 +1,4 @@
-//! Measures a server's disk for [`DiskRoom`](crate::raft::disk_room::DiskRoom), and returns free space to it.
+//! Measures a server's disk for [`DiskRoom`](crate::raft::room::DiskRoom), and returns free space to it.
 //!
 //! A server commits earlier as its room shrinks. An idle server with room measures nothing.
 
@@ -8,18 +8,16 @@ use futures_util::FutureExt;
 use lictor_base::tasks::DetachedThread;
 use lictor_registry::model::Index;
 use lictor_sys::host::{self, Disk};
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::{sleep, timeout};
 
 use super::{RaftNode, propose::IN_FLIGHT_KIB};
 use crate::raft::{
     data_dir::RAFT_DIR,
-    disk_room::BYTES_PER_PROPOSED_KIB,
-    reserve,
+    room::{BYTES_PER_PROPOSED_KIB, HistoryPressure, Room, reserve},
     store::{BYTES_PER_RECORD_BYTE, fills_disk},
 };
 
-/// Even a small command may change a page of the database.
-const BYTES_PER_ENTRY: u64 = 4 << 10;
 /// A disk with this many free bytes is measured only at every tenth step.
 const AMPLE_BYTES: u64 = 8 << 30;
 
@@ -33,23 +31,22 @@ impl RaftNode {
 
     /// Whether the disk is so full that this server, as a leader, refuses keys.
     pub fn is_disk_nearly_full(&self) -> bool {
-        self.inner.disk.is_nearly_full()
+        self.inner.disk.last().is_some_and(|disk| reserve::is_nearly_full(&disk))
     }
 
-    /// Whether the disk is close to nearly full, and the database is a main reason for that. Blocks.
-    pub fn database_fills_disk(&self) -> bool {
-        let Some(disk) = self.inner.disk.last() else { return false };
-        disk.free < 2 * reserve::floor(&disk) && fills_disk(self.inner.store.allocated_bytes(), &disk)
+    /// Whether enough followers of this leader for a majority would take keys.
+    pub fn have_followers_room(&self) -> bool {
+        self.inner.disk.have_followers_room()
+    }
+
+    /// What the timeline must give up for the disk of this leader, or for those of a majority.
+    pub fn history_pressure(&self) -> HistoryPressure {
+        self.inner.disk.history_pressure()
     }
 
     /// Whether the last commit of the database was put off, because it did not fit on the disk.
     pub fn lacks_room_for_commit(&self) -> bool {
         self.inner.store.deferral().is_some()
-    }
-
-    /// Whether that commit would fit without the values that deletions have moved to the timeline.
-    pub fn lacks_room_for_deleted_values(&self) -> bool {
-        self.inner.store.deferral().is_some_and(|deferral| deferral.is_for_deletions)
     }
 
     /// How long the oldest version of the database that is still read had been outdated at the latest commit.
@@ -62,10 +59,12 @@ impl RaftNode {
         loop {
             let index = self.inner.reader.load().index();
             let directory = directory.clone();
-            match thread.run(move || reserve::renew(&directory)).await {
-                Ok(Ok(disk)) if disk.total > 0 => self.note_disk(disk).await,
+            let store = self.inner.store.clone();
+            let measure = move || Some((reserve::renew(&directory).ok()?, store.allocated_bytes()));
+            match thread.run(measure).await {
+                Ok(Some((disk, database_bytes))) if disk.total > 0 => self.note_disk(disk, database_bytes).await,
                 // Not every file system tells its size. A server then writes until a write fails.
-                _ => self.inner.disk.forget(),
+                _ => self.record_disk(None),
             }
 
             let is_ample = self.inner.disk.last().is_none_or(|disk| disk.free >= AMPLE_BYTES);
@@ -80,22 +79,45 @@ impl RaftNode {
         }
     }
 
-    async fn note_disk(&self, disk: Disk) {
-        let room = disk.free.saturating_sub(reserve::floor(&disk));
+    async fn note_disk(&self, disk: Disk, database_bytes: u64) {
+        if reserve::is_nearly_full(&disk) && !self.is_disk_nearly_full() {
+            tracing::warn!(free_bytes = disk.free, "the disk is nearly full");
+        }
+
         let (log_index, changed) = self.inner.reader.read_keys(|state| (state.log_index(), state.changed_key_bytes()));
         let stored_index = self.stored_index();
-        let unstored_entries = log_index.saturating_sub(stored_index);
         // The state counts only keys and the timeline, and the log has no values of deleted keys.
         let record_bytes = self.inner.log.bytes_after(stored_index).max(changed as u64);
-        let unstored = record_bytes * BYTES_PER_RECORD_BYTE + unstored_entries * BYTES_PER_ENTRY;
+        let next_commit = record_bytes * BYTES_PER_RECORD_BYTE + self.inner.store.copied_bytes().min(database_bytes);
         let in_flight = (IN_FLIGHT_KIB - self.inner.in_flight.available_permits()) as u64 * BYTES_PER_PROPOSED_KIB;
-        self.inner.disk.record(disk, unstored + in_flight);
 
-        let may_fit_now = self.inner.store.deferral().is_some_and(|deferral| disk.free > deferral.free);
-        if unstored_entries > 0 && (unstored > room / 4 || may_fit_now) {
+        let floor = reserve::floor(&disk);
+        let deferral = self.inner.store.deferral();
+        let spare = match deferral {
+            // Keys wait for that commit. The other commands need only the log meanwhile.
+            Some(_) => disk.free.saturating_sub(in_flight).min(floor),
+            None => disk.free.saturating_sub(next_commit + in_flight),
+        };
+        let history = if deferral.is_some_and(|deferral| deferral.is_for_deletions) {
+            HistoryPressure::DeletedValues
+        } else if disk.free < 2 * floor && fills_disk(database_bytes, &disk) {
+            HistoryPressure::OldestEntries
+        } else {
+            HistoryPressure::None
+        };
+        self.record_disk(Some((disk, Room { free: disk.free, spare, floor, history })));
+
+        let is_due = next_commit > disk.free.saturating_sub(floor) / 4;
+        let may_fit_now = deferral.is_some_and(|deferral| disk.free > deferral.free || log_index > deferral.log_index);
+        if log_index > stored_index && (may_fit_now || (is_due && deferral.is_none())) {
             // An error means that the node has stopped.
             drop(self.inner.raft.trigger().snapshot().await);
         }
+    }
+
+    fn record_disk(&self, measured: Option<(Disk, Room)>) {
+        let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        self.inner.disk.record(measured, members.voter_ids().filter(|id| *id != self.id()));
     }
 
     async fn return_space_after_commits(self, directory: PathBuf) {

@@ -63,6 +63,11 @@ pub enum ProposeError {
     /// Nothing was written: the leader keeps the rest of its disk for commands that add no data.
     #[error("the leader's disk is nearly full ({free_mib} MiB free); delete keys, or free some space on it")]
     DiskFull { free_mib: u64 },
+    /// Nothing was written: no majority of the servers has room.
+    #[error(
+        "the disks of the followers are nearly full ({free_mib} MiB free); delete keys, or free some space on them"
+    )]
+    FollowersFull { free_mib: u64 },
     /// Nothing was written: a server could not apply the command.
     #[error("this write needs a cluster of {needed}, but {progress}")]
     NotUpgraded { needed: ClusterLevel, progress: Progress },

@@ -53,12 +53,12 @@ use super::{
     RaftService, ServerAddress, TypeConfig,
     admission::Admission,
     contact::LeaderContact,
-    disk_room::DiskRoom,
     environment,
     levels::Levels,
     log::{DiskFault, LogReader},
     machine::Machine,
     network::{LastAppend, Peers, Server},
+    room::DiskRoom,
     store::StateStore,
 };
 

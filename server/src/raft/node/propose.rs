@@ -19,15 +19,17 @@ use super::{ProposeError, RaftNode, errors, level::CatchUp};
 use crate::raft::{
     AwaitedAt, MAX_PROPOSAL_BYTES, TypeConfig,
     command_metrics::CommandMetrics,
-    disk_room::{AddsData, ROOM_PAUSE},
     environment,
     proposal::Proposal,
+    room::{Need, ROOM_PAUSE},
 };
 
 /// The most KiB of commands in flight. Further callers wait, within their time limit.
 pub(super) const IN_FLIGHT_KIB: usize = 64 << 10;
 /// The minimum weight of a command in KiB. Limits the number of commands in flight to 4096.
 const MIN_WEIGHT_KIB: usize = 16;
+/// The minimum weight of a transaction for each of its operations, which may all change other pages of the database.
+const OPERATION_WEIGHT_KIB: usize = 4;
 
 type Outcome = Result<Written, ProposeError>;
 
@@ -49,12 +51,8 @@ impl RaftNode {
         commands: Vec<Command>,
         awaited_at: AwaitedAt,
     ) -> Vec<Result<Written, ProposeError>> {
-        let room = match commands.iter().map(AddsData::of).max() {
-            Some(AddsData::Much) => self.inner.disk.wait(self.inner.settings.propose_limit).await,
-            // Small ones, such as health results, go on after this time.
-            Some(AddsData::Little) => self.inner.disk.wait(self.inner.settings.lease()).await,
-            Some(AddsData::Never) | None => Ok(()),
-        };
+        // A follower names the leader instead.
+        let checks_room = self.inner.disk.is_tight() && self.is_leader();
         let now = environment::now();
         let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();
@@ -65,7 +63,8 @@ impl RaftNode {
         let mut kib = 0;
         let catch_up = CatchUp::new();
         for command in commands {
-            let adds_data = AddsData::of(&command);
+            let need = checks_room.then(|| Need::of(&command, Some(&self.inner.reader.load())));
+            let least_kib = least_weight_kib(&command);
             // Other commands may change rows, which followers pass on to their sidecars.
             let is_urgent = awaited_at == AwaitedAt::AnyServer || !matches!(command.plain(), Command::Key(_));
             let mut proposal = match self.fit_to_level(now, command, &catch_up).await {
@@ -80,14 +79,13 @@ impl RaftNode {
                 outcomes.push(Some(Err(ProposeError::TooLarge(bytes))));
                 continue;
             }
-            // A follower names the leader instead.
-            if let Err(error) = self.inner.disk.admit_command(adds_data, bytes, &room)
-                && self.is_leader()
+            if let Some(need) = need
+                && let Err(error) = self.wait_for_room(need.with_size(bytes), began).await
             {
                 outcomes.push(Some(Err(error)));
                 continue;
             }
-            kib += (bytes >> 10).max(MIN_WEIGHT_KIB);
+            kib += (bytes >> 10).max(least_kib);
             proposal.is_urgent = is_urgent;
             outcomes.push(None);
             proposals.push(proposal);
@@ -100,6 +98,15 @@ impl RaftNode {
         let outcomes: Vec<Outcome> = outcomes.collect();
         measure(began, metrics, &outcomes);
         outcomes
+    }
+
+    async fn wait_for_room(&self, need: Need, began: Instant) -> Result<(), ProposeError> {
+        let settings = &self.inner.settings;
+        if need == Need::Deletion {
+            // It only keeps pace with the commits, and may be what lets the next one fit.
+            return self.inner.disk.wait(need, began, settings.lease()).await.or(Ok(()));
+        }
+        self.inner.disk.wait(need, began, settings.propose_limit).await
     }
 
     /// Writes the proposals, `kib` KiB in total, and returns one outcome for each.
@@ -157,6 +164,13 @@ impl RaftNode {
                 error => error,
             }),
         }
+    }
+}
+
+fn least_weight_kib(command: &Command) -> usize {
+    match command.plain() {
+        Command::Transaction(operations) => MIN_WEIGHT_KIB.max(operations.len() * OPERATION_WEIGHT_KIB),
+        _ => MIN_WEIGHT_KIB,
     }
 }
 

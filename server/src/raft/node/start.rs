@@ -27,6 +27,7 @@ use crate::raft::{
     machine::Machine,
     network::Peers,
     recovery,
+    room::DiskRoom,
     store::{StateStore, Stored},
 };
 
@@ -65,7 +66,8 @@ impl RaftNode {
         let admission = Arc::new(admission);
         let levels = Arc::new(Levels::new(&settings, reader.clone(), tasks.clone()));
         let contact = Arc::new(LeaderContact::new(reader.clone(), settings.lease()));
-        let peers = Peers::new(&settings, admission.clone(), levels.clone(), contact.clone());
+        let disk = Arc::new(DiskRoom::default());
+        let peers = Peers::new(&settings, admission.clone(), levels.clone(), contact.clone(), disk.clone());
         let raft = Raft::new(settings.raft_id, Arc::new(config), peers.clone(), log, machine);
         let raft = raft.await.map_err(|error| StartError::Storage(error.to_string()))?;
 
@@ -74,7 +76,7 @@ impl RaftNode {
             raft,
             log: log_reader,
             store,
-            disk: Arc::default(),
+            disk,
             contact,
             leader_connection: Arc::new(LatestConnection::none()),
             admission,

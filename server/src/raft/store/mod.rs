@@ -186,6 +186,9 @@ pub(super) struct StateStore {
     keys_version: AtomicU64,
     changes: Arc<Changes>,
     deferral: Mutex<Option<Deferral>>,
+    changed_topics: AtomicI64,
+    /// When a commit has last begun or was put off.
+    last_commit: Mutex<Instant>,
     segment: Arc<dyn Segment>,
     written_pages: Arc<Mutex<Pages>>,
     /// An estimate of the pages in use: the last measurement, and the growth of the records since. Zero if there is none.
@@ -274,6 +277,8 @@ impl StateStore {
             keys_version: AtomicU64::new(0),
             changes: Arc::default(),
             deferral: Mutex::default(),
+            changed_topics: AtomicI64::new(0),
+            last_commit: Mutex::new(Instant::now()),
             segment,
             written_pages,
             used_bytes: AtomicI64::new(0),

@@ -11,23 +11,30 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_registry::{model::timeline::KeyOperation, state::Record};
+use lictor_registry::{
+    model::timeline::{KeyOperation, Log},
+    state::{Record, Table},
+};
 use lictor_sys::host::{self, Disk};
 use redb::ReadableTableMetadata;
 use tokio::sync::Notify;
 
-use super::{CACHE_BYTES, Failure, OpenDatabase, StateStore, StoreError, Stored, catch_damage};
-use crate::raft::reserve;
+use super::{CACHE_BYTES, Failure, OpenDatabase, StateStore, StoreError, Stored, catch_damage, file::PAGE_BYTES};
+use crate::raft::room::reserve;
 
 /// Less free space stays in the file for the next commits, in bytes.
 const MIN_GAIN_BYTES: u64 = 16 << 20;
 /// The least time between two attempts, and its least ratio to their duration, unless the disk lacks room.
 const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_FACTOR: u32 = 2;
+/// A larger database is committed at least this often while it changes: only a commit shows how much deletions have freed.
+const COMMIT_PERIOD: Duration = Duration::from_secs(30);
 /// The time between two looks at the readers of old versions.
 const READER_PAUSE: Duration = Duration::from_millis(250);
 /// The most bytes in pages for each byte of a record, as a rule: pages are half full, and large ones are powers of two.
 pub(in crate::raft) const BYTES_PER_RECORD_BYTE: u64 = 2;
+/// A commit copies each page that it changes. A changed row has a page of its own at worst, and a part of the pages above it.
+const COPIED_BYTES_PER_ROW: u64 = 2 * PAGE_BYTES;
 /// The most attempts after one change.
 const MAX_ATTEMPTS: u32 = 4;
 /// What a commit needs in addition to its records, in bytes.
@@ -40,6 +47,8 @@ const OTHER_RECORDS_BYTES: u64 = 1 << 30;
 pub(in crate::raft) struct Deferral {
     /// The free bytes at that time.
     pub free: u64,
+    /// The last log entry in that state.
+    pub log_index: u64,
     /// Whether the values that deletions move to the timeline were the reason, and not other programs' files.
     pub is_for_deletions: bool,
 }
@@ -181,16 +190,38 @@ impl StateStore {
         Ok((attempts.count > 0).then_some(PAUSE))
     }
 
+    /// Whether changes have waited long for a commit that may free much space. Does not block.
+    pub fn is_commit_overdue(&self) -> bool {
+        self.used_bytes.load(Ordering::Relaxed) > MIN_GAIN_BYTES as i64
+            && self.last_commit.lock().elapsed() > COMMIT_PERIOD
+    }
+
+    /// Counts the topics that a command has changed, or takes those of a commit back.
+    pub fn count_changed_topics(&self, count: i64) {
+        self.changed_topics.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// The topics that have changed since the last commit.
+    pub fn changed_topics(&self) -> i64 {
+        self.changed_topics.load(Ordering::Relaxed)
+    }
+
+    /// The most bytes of existing pages that the next commit copies. A topic stands for two rows, such as a key and its tombstone.
+    pub fn copied_bytes(&self) -> u64 {
+        self.changed_topics().max(0).cast_unsigned() * 2 * COPIED_BYTES_PER_ROW
+    }
+
     /// As [`StateStore::commit`], but does nothing if the commit would fill the disk. That would end the server, and
-    /// again after each start. The log keeps the changes, and a later state may have less to write.
-    pub fn commit_if_it_fits(&self, new: Stored) -> Result<(), StoreError> {
+    /// again after each start. The log keeps the changes, and a later state may have less to write. Returns whether it has committed.
+    pub fn commit_if_it_fits(&self, new: Stored) -> Result<bool, StoreError> {
+        *self.last_commit.lock() = Instant::now();
         let Some(deferral) = measure(&self.path).and_then(|disk| self.defer(&new, &disk)) else {
-            return self.commit(new);
+            return self.commit(new).map(|()| true);
         };
         if self.deferral.lock().replace(deferral).is_none() {
             tracing::warn!("the disk has no room for the next commit of the database");
         }
-        Ok(())
+        Ok(false)
     }
 
     /// The last state that has not fitted on the disk since the last commit. Does not block.
@@ -201,8 +232,10 @@ impl StateStore {
     /// `None` if the state fits. It may have far more to write than it has in memory: the timeline takes the values of
     /// deleted trees from the database.
     pub(super) fn defer(&self, new: &Stored, disk: &Disk) -> Option<Deferral> {
-        let room = disk.free.saturating_sub(COMMIT_BYTES) / BYTES_PER_RECORD_BYTE;
-        if room > self.allocated_bytes() + new.state.changed_key_bytes() as u64 + OTHER_RECORDS_BYTES {
+        let room = disk.free.saturating_sub(COMMIT_BYTES);
+        let allocated = self.allocated_bytes();
+        let most_records = allocated + new.state.changed_key_bytes() as u64 + OTHER_RECORDS_BYTES;
+        if room > most_records * BYTES_PER_RECORD_BYTE + allocated {
             return None;
         }
 
@@ -211,23 +244,33 @@ impl StateStore {
             return None;
         }
         let mut new = new.state.clone();
-        if !self.store_keys(&mut new) {
+        let keeps_keys = self.store_keys(&mut new);
+        if !keeps_keys {
             old.forget_keys();
         }
 
+        // The timeline changes only at its ends, and a cleared table has no pages.
+        let copies_pages = |table| match table {
+            Table::Keys => keeps_keys,
+            _ => Log::ALL.iter().all(|log| log.table() != table),
+        };
+        let mut rows = new.lock_edits(&old).count() as u64;
         let mut bytes = 0;
         let mut deleted_bytes = 0;
         for edit in new.edits(&old) {
-            let Some(record) = &edit.record else { continue };
-            let size = (edit.key.len() + lictor_proto::encode_record(record).len()) as u64;
-            bytes += size;
-            if has_only_deletions(record) {
-                deleted_bytes += size;
+            rows += u64::from(copies_pages(edit.table));
+            if let Some(record) = &edit.record {
+                let size = (edit.key.len() + lictor_proto::encode_record(record).len()) as u64;
+                bytes += size;
+                if has_only_deletions(record) {
+                    deleted_bytes += size;
+                }
             }
-            if bytes > room {
-                let is_filled_by_others = reserve::is_nearly_full(disk) && !fills_disk(self.allocated_bytes(), disk);
+
+            if bytes * BYTES_PER_RECORD_BYTE + (rows * COPIED_BYTES_PER_ROW).min(allocated) > room {
+                let is_filled_by_others = reserve::is_nearly_full(disk) && !fills_disk(allocated, disk);
                 let is_for_deletions = deleted_bytes > bytes / 2 && !is_filled_by_others;
-                return Some(Deferral { free: disk.free, is_for_deletions });
+                return Some(Deferral { free: disk.free, log_index: new.log_index(), is_for_deletions });
             }
         }
         None

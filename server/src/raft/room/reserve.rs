@@ -15,23 +15,23 @@ const FILE: &str = "reserve";
 const MAX_BYTES: u64 = 16 << 20;
 const MAX_FLOOR_BYTES: u64 = 64 << 20;
 
-/// With fewer free bytes, a disk is nearly full. The rest is for deletions, sessions and health results.
-pub(super) fn floor(disk: &Disk) -> u64 {
+/// With fewer free bytes, a disk is nearly full. The rest is for small commands and deletions.
+pub(in crate::raft) fn floor(disk: &Disk) -> u64 {
     MAX_FLOOR_BYTES.min(disk.reserve() / 2)
 }
 
-pub(super) fn is_nearly_full(disk: &Disk) -> bool {
+pub(in crate::raft) fn is_nearly_full(disk: &Disk) -> bool {
     disk.free <= floor(disk)
 }
 
 /// Removes the file from this directory if the disk is nearly full.
-pub(super) fn release(directory: &Path) -> io::Result<()> {
+pub(in crate::raft) fn release(directory: &Path) -> io::Result<()> {
     let is_needed = host::disk(directory).is_ok_and(|disk| is_nearly_full(&disk));
     if is_needed { durable_files::remove(&directory.join(FILE)) } else { Ok(()) }
 }
 
 /// Measures the disk, and creates the file if there is room. The room of a missing file does not count as free.
-pub(super) fn renew(directory: &Path) -> io::Result<Disk> {
+pub(in crate::raft) fn renew(directory: &Path) -> io::Result<Disk> {
     let path = directory.join(FILE);
     let mut disk = host::disk(directory)?;
     let bytes = MAX_BYTES.min(floor(&disk));
