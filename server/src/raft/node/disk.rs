@@ -100,7 +100,7 @@ impl RaftNode {
         };
         let history = if deferral.is_some_and(|deferral| deferral.is_for_deletions) {
             HistoryPressure::DeletedValues
-        } else if disk.free < 2 * floor && fills_disk(database_bytes, &disk) {
+        } else if (disk.free < 2 * floor || deferral.is_some()) && fills_disk(database_bytes, &disk) {
             HistoryPressure::OldestEntries
         } else {
             HistoryPressure::None

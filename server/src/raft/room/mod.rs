@@ -48,7 +48,7 @@ pub(crate) struct Room {
 pub enum HistoryPressure {
     #[default]
     None,
-    /// The disk is close to nearly full, and the database is a main reason for that.
+    /// The disk is close to nearly full or lacks room for a commit, and the database is a main reason for that.
     OldestEntries,
     /// The next commit has no room for the values that deletions have moved to the timeline.
     DeletedValues,
