@@ -373,6 +373,9 @@ fn another_program_that_fills_the_disk_for_a_while_costs_no_history() {
         http.require("PUT", &format!("/v1/kv/large/{number}"), &vec![number; 150_000]).unwrap();
     }
 
+    // A measurement of the half-filled disk would start that commit, and the ballast would take its room.
+    wait::hold("nothing is committed", Duration::from_secs(1), || agent.has_gauge("lictor_raft_snapshot_index", 0));
+
     // Leaves room for the log, but not for the first commit.
     let disk = rustix::fs::statvfs(agent.data_directory()).unwrap();
     let free = usize::try_from(disk.f_bavail * disk.f_frsize).unwrap();

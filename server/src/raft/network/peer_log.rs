@@ -67,7 +67,11 @@ impl PeerLog {
         let peer = peers.entry(id).or_default();
         match (result, std::mem::replace(&mut peer.is_failing, result.is_err())) {
             (Err(error), false) => tracing::warn!(server, %error, "cannot replicate to server; retrying"),
-            (Ok(_), true) => tracing::info!(server, "replication to server works again"),
+            (Ok(_), true) => {
+                tracing::info!(server, "replication to server works again");
+                // The next failure of a transfer has another reason.
+                peer.is_transfer_failing = false;
+            }
             _ => {}
         }
 
