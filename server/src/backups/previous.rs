@@ -4,20 +4,22 @@
 //! The numbers increase with each archive, so that the order does not depend on a clock. These functions block.
 
 use std::{
-    fs,
-    io::{self, BufWriter},
+    fs::{self, File},
+    io::{self, BufWriter, Write},
     path::{self, Path, PathBuf},
 };
 
 use lictor_archive::{Manifest, write};
 use lictor_registry::state::StateWithKeys;
-use lictor_sys::durable_files;
+use lictor_sys::{durable_files, host};
 use parking_lot::Mutex;
 
 use super::names::SUFFIX;
 
 /// The number of archives that a server keeps.
 const MAX_KEPT: usize = 3;
+/// The disk is measured after this many bytes.
+const PIECE_BYTES: usize = 128 << 10;
 
 /// The directory of these archives.
 pub struct PreviousArchives {
@@ -47,7 +49,10 @@ impl PreviousArchives {
         durable_files::create_directory(&self.directory)?;
         // An unfinished file of a killed process has the same number, and is replaced.
         let path = self.path(self.remove_oldest()?.saturating_add(1));
-        durable_files::replace_with(&path, |file| write(BufWriter::new(file), manifest, state, false))?;
+        durable_files::replace_with(&path, |file| {
+            let output = LeavingRoom { file, directory: &self.directory };
+            write(BufWriter::with_capacity(PIECE_BYTES, output), manifest, state, false)
+        })?;
         Ok(path)
     }
 
@@ -74,6 +79,26 @@ impl PreviousArchives {
 
     fn path(&self, number: u64) -> PathBuf {
         self.directory.join(format!("{number}{SUFFIX}"))
+    }
+}
+
+/// A file that does not take the last free space, without which the log would end the server.
+struct LeavingRoom<'a> {
+    file: &'a mut File,
+    directory: &'a Path,
+}
+
+impl Write for LeavingRoom<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let disk = host::disk(self.directory).ok().filter(|disk| disk.total > 0);
+        if disk.is_some_and(|disk| disk.free < disk.reserve() / 8 + bytes.len() as u64) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full"));
+        }
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 

@@ -25,12 +25,11 @@ pub fn start(raft: RaftNode, tasks: &Tasks) {
             next_tick(INTERVAL).await;
             if raft.is_disk_nearly_full()
                 && raft.is_leader()
-                && raft.have_followers_room()
                 && Instant::now() >= next_attempt
+                && let Some(successor) = raft.successor_with_room()
             {
                 next_attempt = Instant::now() + FULL_DISK_PAUSE;
-                // A single server has no successor.
-                drop(raft.transfer_leadership(None).await);
+                drop(raft.transfer_leadership(Some(successor)).await);
             }
 
             let former = std::mem::replace(&mut unstored, raft.first_unstored_commit());

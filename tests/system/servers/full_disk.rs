@@ -391,6 +391,37 @@ fn another_program_that_fills_the_disk_for_a_while_costs_no_history() {
 }
 
 #[test]
+fn the_copy_before_a_restore_does_not_fill_the_disk() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let agent = agent.started();
+    let http = agent.http();
+    let snapshot = http.require("GET", "/v1/snapshot", b"").unwrap().body;
+    for number in 0..6 {
+        let noise: Vec<u8> = (0..400_000).map(|_| rand::random()).collect();
+        http.require("PUT", &format!("/v1/kv/noise/{number}"), &noise).unwrap();
+    }
+    // A commit in progress would lose its room to the ballast.
+    let stored = agent.data_directory().join("raft/state.redb");
+    let allocated = || fs::metadata(&stored).unwrap().blocks();
+    wait::until("no commit is in progress", LIMIT, || {
+        let before = allocated();
+        std::thread::sleep(Duration::from_secs(2));
+        wait::ensure(allocated() == before, || "the database grows".into())
+    });
+
+    let disk = rustix::fs::statvfs(agent.data_directory()).unwrap();
+    let free = usize::try_from(disk.f_bavail * disk.f_frsize).unwrap();
+    fs::write(agent.data_directory().join("ballast"), vec![0; free - (2 << 20)]).unwrap();
+    let error = http.require("PUT", "/v1/snapshot", &snapshot).map(drop).unwrap_err();
+    assert!(error.contains("cannot save the current state") && error.contains("nearly full"), "{error}");
+    assert_eq!(http.json("/v1/kv/noise/?keys").unwrap().as_array().map(Vec::len), Some(6));
+}
+
+#[test]
 fn the_history_gives_way_on_a_small_disk() {
     if !enter_test() {
         return;

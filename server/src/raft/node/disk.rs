@@ -34,9 +34,9 @@ impl RaftNode {
         self.inner.disk.last().is_some_and(|disk| reserve::is_nearly_full(&disk))
     }
 
-    /// Whether enough followers of this leader for a majority would take keys.
-    pub fn have_followers_room(&self) -> bool {
-        self.inner.disk.have_followers_room()
+    /// A follower that could lead a majority with room for keys, without this server.
+    pub fn successor_with_room(&self) -> Option<u64> {
+        self.inner.disk.successor_with_room()
     }
 
     /// What the timeline must give up for the disk of this leader, or for those of a majority.
@@ -69,8 +69,8 @@ impl RaftNode {
 
             let is_ample = self.inner.disk.last().is_none_or(|disk| disk.free >= AMPLE_BYTES);
             sleep(self.inner.settings.step() * if is_ample { 10 } else { 1 }).await;
-            // An operator may free a nearly full disk at any time.
-            if !self.is_disk_nearly_full() && !self.lacks_room_for_commit() {
+            // An operator may free a nearly full disk at any time, and the leader may be waiting for the end of a commit.
+            if self.inner.disk.own().is_none_or(|room| room.spare > room.floor) {
                 tokio::select! {
                     () = self.inner.reader.reach(Index(index.0 + 1)) => {}
                     () = self.inner.disk.outdated() => {}

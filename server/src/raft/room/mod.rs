@@ -104,10 +104,17 @@ impl Disks {
         self.own.as_ref().map_or_default(|(_, room)| judge(room))
     }
 
+    /// The followers that have responded recently, by Raft ID.
+    fn reports(&self) -> impl Iterator<Item = (u64, Option<Room>)> {
+        self.followers.iter().filter_map(|(id, report)| {
+            let report = report.as_ref().filter(|report| report.time.elapsed() < REPORT_LIFETIME)?;
+            Some((*id, report.room))
+        })
+    }
+
     /// The worst result among the best followers that complete a majority.
     fn of_majority<T: Copy + Default + Ord>(&self, judge: impl Fn(&Room) -> T) -> T {
-        let reports = self.followers.values().flatten().filter(|report| report.time.elapsed() < REPORT_LIFETIME);
-        let mut results: Vec<T> = reports.map(|report| report.room.as_ref().map_or_default(&judge)).collect();
+        let mut results: Vec<T> = self.reports().map(|(_, room)| room.as_ref().map_or_default(&judge)).collect();
         results.sort_unstable();
         results.truncate(self.followers.len().div_ceil(2));
         results.pop().unwrap_or_default()
@@ -152,9 +159,13 @@ impl DiskRoom {
         self.disks.lock().own.map(|(_, room)| room)
     }
 
-    /// Whether enough followers for a majority would take keys.
-    pub fn have_followers_room(&self) -> bool {
-        self.disks.lock().of_majority(|room| room.verdict(Need::Much)) <= Verdict::AfterCommit
+    /// A follower with room for keys, if such followers are a majority by themselves.
+    pub fn successor_with_room(&self) -> Option<u64> {
+        let disks = self.disks.lock();
+        let has_room = |room: Option<Room>| room.is_none_or(|room| room.free > room.floor);
+        let successors: Vec<u64> = disks.reports().filter(|(_, room)| has_room(*room)).map(|(id, _)| id).collect();
+        let voters = disks.followers.len() + 1;
+        successors.first().copied().filter(|_| successors.len() > voters / 2)
     }
 
     /// What this server needs, or a majority with it.

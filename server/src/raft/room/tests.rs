@@ -47,7 +47,6 @@ async fn keys_need_room_at_a_majority() {
     ] {
         let leader = leader(100, followers);
         assert_eq!(takes(&leader, Need::Much).await, expected, "{followers:?}");
-        assert_eq!(leader.have_followers_room(), expected, "{followers:?}");
         assert!(takes(&leader, Need::Little).await);
     }
 
@@ -55,6 +54,20 @@ async fn keys_need_room_at_a_majority() {
     sleep(REPORT_LIFETIME).await;
     leader.note_report(1, Some(room(10)));
     assert!(!takes(&leader, Need::Much).await, "the follower with room has fallen silent");
+}
+
+#[tokio::test]
+async fn a_successor_needs_a_majority_without_the_leader() {
+    let [full, free] = [Some(10), Some(100)];
+    for (followers, expected) in [
+        (&[][..], None),
+        (&[free, free], Some(0)),
+        (&[full, free], None),
+        (&[None, free], None),
+        (&[full, free, free, free], Some(1)),
+    ] {
+        assert_eq!(leader(10, followers).successor_with_room(), expected, "{followers:?}");
+    }
 }
 
 #[tokio::test]

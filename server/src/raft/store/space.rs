@@ -12,11 +12,11 @@ use std::{
 };
 
 use lictor_registry::{
-    model::timeline::{KeyOperation, Log},
+    model::timeline::KeyOperation,
     state::{Record, Table},
 };
 use lictor_sys::host::{self, Disk};
-use redb::ReadableTableMetadata;
+use redb::{ReadableTableMetadata, TableHandle};
 use tokio::sync::Notify;
 
 use super::{CACHE_BYTES, Failure, OpenDatabase, StateStore, StoreError, Stored, catch_damage, file::PAGE_BYTES};
@@ -156,7 +156,7 @@ impl StateStore {
 
         // Commits add their changes to the estimate in the meantime.
         let estimate = self.used_bytes.load(Ordering::Relaxed);
-        self.used_bytes.fetch_add(used_bytes(database)? as i64 - estimate, Ordering::Relaxed);
+        self.used_bytes.fetch_add(used_bytes(database, |_| true)? as i64 - estimate, Ordering::Relaxed);
         if is_worthwhile() {
             let is_punched = self.punch_free_pages(database)?;
             // A reader or a commit may have spoiled the count of the pages.
@@ -249,31 +249,43 @@ impl StateStore {
             old.forget_keys();
         }
 
-        // The timeline changes only at its ends, and a cleared table has no pages.
-        let copies_pages = |table| match table {
-            Table::Keys => keeps_keys,
-            _ => Log::ALL.iter().all(|log| log.table() != table),
-        };
-        let mut rows = new.lock_edits(&old).count() as u64;
+        let mut key_rows = 0;
+        let mut other_rows = new.lock_edits(&old).count() as u64;
         let mut bytes = 0;
         let mut deleted_bytes = 0;
         for edit in new.edits(&old) {
-            rows += u64::from(copies_pages(edit.table));
-            if let Some(record) = &edit.record {
-                let size = (edit.key.len() + lictor_proto::encode_record(record).len()) as u64;
-                bytes += size;
-                if has_only_deletions(record) {
-                    deleted_bytes += size;
-                }
-            }
+            // A cleared table has no pages to copy, and the timeline changes only at its ends.
+            key_rows += u64::from(edit.table == Table::Keys && keeps_keys);
+            other_rows += u64::from(!edit.table.stays_on_disk());
 
-            if bytes * BYTES_PER_RECORD_BYTE + (rows * COPIED_BYTES_PER_ROW).min(allocated) > room {
-                let is_filled_by_others = reserve::is_nearly_full(disk) && !fills_disk(allocated, disk);
-                let is_for_deletions = deleted_bytes > bytes / 2 && !is_filled_by_others;
-                return Some(Deferral { free: disk.free, log_index: new.log_index(), is_for_deletions });
+            let Some(record) = &edit.record else { continue };
+            let size = (edit.key.len() + lictor_proto::encode_record(record).len()) as u64;
+            bytes += size;
+            if has_only_deletions(record) {
+                deleted_bytes += size;
+            }
+            if bytes * BYTES_PER_RECORD_BYTE > room {
+                break;
             }
         }
-        None
+
+        let fits = |other_table_bytes: u64| {
+            let copied = key_rows * COPIED_BYTES_PER_ROW + other_table_bytes.min(other_rows * COPIED_BYTES_PER_ROW);
+            bytes * BYTES_PER_RECORD_BYTE + copied.min(allocated) <= room
+        };
+        // Measuring the other tables takes long, and matters only for a commit of very many rows, such as that of a restore.
+        if fits(allocated) || (fits(0) && fits(self.loaded_table_bytes().unwrap_or(allocated))) {
+            return None;
+        }
+        let is_filled_by_others = reserve::is_nearly_full(disk) && !fills_disk(allocated, disk);
+        let is_for_deletions = deleted_bytes > bytes / 2 && !is_filled_by_others;
+        Some(Deferral { free: disk.free, log_index: new.log_index(), is_for_deletions })
+    }
+
+    /// The size of all tables but those of the keys and the timeline. Reads all of them.
+    fn loaded_table_bytes(&self) -> Result<u64, StoreError> {
+        let is_loaded = |name: &str| !Table::stored().any(|table| table.stays_on_disk() && table.name() == name);
+        self.with_database(|database| catch_damage(|| used_bytes(database, is_loaded)))
     }
 }
 
@@ -307,11 +319,11 @@ fn measure(path: &Path) -> Option<Disk> {
     host::disk(path).ok().filter(|disk| disk.total > 0)
 }
 
-/// The size of the pages of all tables. Reads all of them.
-fn used_bytes(database: &OpenDatabase) -> Result<u64, Failure> {
+/// The size of the pages of the tables with these names. Reads all of them.
+fn used_bytes(database: &OpenDatabase, is_selected: impl Fn(&str) -> bool) -> Result<u64, Failure> {
     let (transaction, _reader) = database.read()?;
     let mut bytes = 0;
-    for table in transaction.list_tables()? {
+    for table in transaction.list_tables()?.filter(|table| is_selected(table.name())) {
         let stats = transaction.open_untyped_table(table)?.stats()?;
         bytes += stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes();
     }

@@ -319,6 +319,22 @@ fn space_returns_when_no_reader_needs_it() {
 }
 
 #[test]
+fn changed_keys_may_copy_the_whole_file_but_new_rows_only_their_tables() {
+    let (mut full, _) = with_and_without_tree(20);
+    let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
+    store.commit(full.clone()).unwrap();
+    assert!(store.store_keys(&mut full.state));
+
+    let disk = Disk { free: 4 << 20, ..LARGE_DISK };
+    assert!(store.defer(&with_keys(&full, 0..1000), &disk).is_some());
+
+    let node = full.state.nodes().next().unwrap().name.clone();
+    let session = |id| Session { id: Uuid::from_u128(id), node: node.clone(), ..Session::default() };
+    let sessions = (1..=1000).map(|id| Command::Session(SessionCommand::Create(Box::new(session(id)))));
+    assert!(store.defer(&with_commands(&full, sessions), &disk).is_none());
+}
+
+#[test]
 fn only_a_deletion_that_does_not_fit_costs_the_history() {
     let lead = TimelineCommand::Lead { leader: "one".into(), term: 3, exclusions: Some(Arc::default()) };
     let start = [Command::Identify(ClusterId(Uuid::from_u128(1))), Command::Timeline(lead)];
