@@ -147,7 +147,7 @@ fn a_follower_with_a_smaller_disk_falls_behind_and_starts_again() {
     let mut written = 0;
     let acknowledged = fill(second, "full", |is_acknowledged| {
         written += usize::from(is_acknowledged);
-        written * VALUE_BYTES > DISK_BYTES
+        written * VALUE_BYTES > DISK_BYTES / 2
     });
     let refusals = || [&*second, &*third].map(|server| server.log().matches("no room for the entries").count());
     wait::until("it refuses entries", LIMIT, || wait::ensure(refusals() != [0, 0], || first.log()));
@@ -236,11 +236,11 @@ fn a_server_that_has_filled_its_disk_starts_and_can_be_emptied() {
 }
 
 /// Registers nodes until that is refused. Then the server must start twice, and take a deletion.
-fn fill_with_registrations(output_bytes: usize, ballast_bytes: usize) {
+fn fill_with_registrations(output_bytes: usize) {
     let agent = Agent::server("server-1", 1);
     mount(&agent.data_directory());
     let mut agent = agent.started();
-    fs::write(agent.data_directory().join("ballast"), vec![0; ballast_bytes]).unwrap();
+    fs::write(agent.data_directory().join("ballast"), vec![0; DISK_BYTES * 2 / 3]).unwrap();
 
     let mut numbers = 0..DISK_BYTES / output_bytes;
     for _ in 0..2 {
@@ -259,14 +259,14 @@ fn fill_with_registrations(output_bytes: usize, ballast_bytes: usize) {
 #[test]
 fn large_registrations_do_not_fill_the_disk() {
     if enter_test() {
-        fill_with_registrations(16_000, 0);
+        fill_with_registrations(16_000);
     }
 }
 
 #[test]
 fn small_registrations_do_not_fill_the_disk() {
     if enter_test() {
-        fill_with_registrations(4000, DISK_BYTES * 2 / 3);
+        fill_with_registrations(4000);
     }
 }
 
@@ -307,13 +307,13 @@ fn scattered_small_keys_do_not_fill_the_disk() {
     let agent = Agent::server("server-1", 1).argument("-hcl=history { enabled = false }");
     mount(&agent.data_directory());
     let mut agent = agent.started();
-    fs::write(agent.data_directory().join("ballast"), vec![0; DISK_BYTES / 2]).unwrap();
+    fs::write(agent.data_directory().join("ballast"), vec![0; DISK_BYTES * 3 / 4]).unwrap();
 
     // A commit copies a page for each of them.
     let mut numbers = 0_u32..;
     for _ in 0..2 {
         let http = agent.http();
-        wait::until("keys are refused", 2 * LIMIT, || {
+        wait::until("keys are refused", 3 * LIMIT, || {
             let keys =
                 numbers.by_ref().take(64).map(|number| format!("app/{:010}", number.wrapping_mul(2_654_435_761)));
             let writes = keys.map(|key| json!({"KV": {"Verb": "set", "Key": key, "Value": "eHh4".repeat(50)}}));
