@@ -6,7 +6,10 @@ use lictor_proto::{
     discovery::{Cluster, DiscoveryRequest, aggregated_discovery_service_client::AggregatedDiscoveryServiceClient},
     v1::Wanted,
 };
-use lictor_registry::{model::Key, state::Topic};
+use lictor_registry::{
+    model::{Key, Status},
+    state::Topic,
+};
 use lictor_tests::{dns, wait};
 use prost::Message;
 use serde_json::{Value, json};
@@ -326,5 +329,39 @@ fn no_interface_keeps_remote_instances_beyond_discovery_max_stale() {
         // Ends the blocking queries, which the cut has left open.
         world.remote.register("web", 0, Passing, &["changed"], &[]);
         expect(in_dc2(&world), ["ServFail", "status 503", "Unavailable", SILENT, SILENT, ""]);
+    }
+}
+
+#[test]
+fn a_role_follows_the_word_of_its_host() {
+    let world = World::start(Setup::default());
+    world.server.register_web(&[Passing, Passing], &[]);
+    world.server.offer_role(0, Status::Passing);
+    world.server.offer_role(1, Status::Critical);
+    let primary = Lookup { tag: Some("primary"), ..web(&world) };
+    expect(primary, ["0"; 6]);
+
+    world.sidecar.hear(&[1], &[]);
+    expect(primary, ["1"; 6]);
+    // Streams must drop the former holder, also if the service may have further instances.
+    for services in [&[][..], &["web"]] {
+        world.sidecar.hear(&[], services);
+        expect(primary, ["ServFail", "", "", "", "", ""]);
+        expect(web(&world), ["01"; 6]);
+    }
+}
+
+#[test]
+fn a_service_that_a_host_reports_is_not_denied() {
+    let world = World::start(Setup::default());
+    world.server.register_web(&[Critical], &[]);
+    for name in ["web", "new"] {
+        let lookup = Lookup { name, ..web(&world) };
+        expect(lookup, NONE);
+        world.sidecar.hear(&[], &[name]);
+        expect(lookup, UNKNOWN);
+        expect(Lookup { name: "other", ..lookup }, NONE);
+        world.sidecar.hear(&[], &[]);
+        expect(lookup, NONE);
     }
 }

@@ -24,8 +24,10 @@ use lictor_proxy::Proxy;
 use lictor_reads::RemoteService;
 use lictor_registry::{
     command::{AccessCommand, Command, Registration},
-    model::{Check, Key, Locality, MAINTENANCE, Meta, Node, SERF_HEALTH, Secret, Service, Status},
-    state::{Hints, HostCondition, HostHint, Protection, Requester, State},
+    model::{Check, CheckTag, Key, Locality, MAINTENANCE, Meta, Node, Origin, SERF_HEALTH, Secret, Service, Status},
+    state::{
+        Hints, HostCondition, HostHint, NameDigest, Protection, Requester, RoleDigest, RoleHint, State, UnlistedNames,
+    },
     view::{self, Reader, Writer},
 };
 use lictor_test_support::ReservedPort;
@@ -204,6 +206,32 @@ impl Agent {
     /// Registers the instances of `web`, from number 0 on.
     pub fn register_web(&self, all: &[Health], meta: &[(&str, &str)]) {
         all.iter().enumerate().for_each(|(number, health)| self.register("web", number, *health, &[], meta));
+    }
+
+    /// Gives a registered instance of `web` a check that its agent runs, and that decides about the tag `primary`.
+    pub fn offer_role(&self, number: usize, result: Status) {
+        let tag = Some(Box::new(CheckTag { name: "primary".into(), result: Some(result) }));
+        let check = Check { id: "role".into(), service_id: "web".into(), status: Status::Passing, ..Check::default() };
+        let registration = Registration {
+            node: Node { name: format!("n{number}").into(), ..Node::default() },
+            service: None,
+            checks: vec![Check { tag, origin: Origin::Agent, ..check }],
+            skip_node_update: true,
+        };
+        assert!(self.backend.apply(&Command::Register(Box::new(registration))).outcome.is_done());
+    }
+
+    /// Lets gossip say that only these instances of `web` are its primary, and that hosts run these services.
+    pub fn hear(&self, primaries: &[usize], services: &[&str]) {
+        let copy = self.context.reader.base();
+        let roles = copy.instances("web").enumerate().map(|(number, instance)| {
+            let held =
+                primaries.contains(&number).then(|| RoleDigest::of(&instance.node, &instance.service, "primary"));
+            (instance.node.name.key(), RoleHint { held: held.into_iter().collect(), may_give: true })
+        });
+        let digests = services.iter().map(|name| NameDigest::of_service(&Key::new(name))).collect();
+        let unlisted = UnlistedNames { digests, is_incomplete: false };
+        self.context.reader.set_hints(Hints { roles: roles.collect(), unlisted, ..Hints::default() });
     }
 
     /// Sends a request with the management token.

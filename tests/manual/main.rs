@@ -53,7 +53,7 @@ const PROGRAMS: [(&str, &str); 8] = [
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
 const NOT_RUN: [(&str, &str); 20] = [
-    ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
+    ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30"),
     ("docs/src/reference/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
     ("README.md", "tests/run"),
     (

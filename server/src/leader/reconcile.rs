@@ -191,7 +191,20 @@ fn register_alive(member: &Member, former: Option<&Arc<Node>>, state: &State, da
         Some(node) => Node { id: id.or(node.id), ..with_address(node, member.address.ip()) },
         None => Node { name: member.name.as_str().into(), id, address: address.into(), ..Node::default() },
     };
-    Some(Command::Register(Box::new(Registration { node, skip_node_update, service, checks: vec![check] })))
+    let checks = former_roles(&member.name, state).chain([check]).collect();
+    Some(Command::Register(Box::new(Registration { node, skip_node_update, service, checks })))
+}
+
+/// The checks that have given a role before their node failed, without that result. The role may have moved since, so only a new
+/// result gives it back. Until the node returns, it stays for `discovery_protection`.
+fn former_roles<'a>(node: &'a str, state: &'a State) -> impl Iterator<Item = Check> {
+    let liveness = state.node_check(node, SERF_HEALTH).filter(|check| check.status == Status::Critical);
+    let is_older = move |check: &&Arc<Check>| liveness.is_some_and(|failure| check.modify_index < failure.modify_index);
+    state.role_checks(node).filter(is_older).map(|check| {
+        let mut check = Check { output: SmolStr::default(), ..Check::clone(check) };
+        check.set_result(Status::Critical);
+        check
+    })
 }
 
 /// The node with another address, which also replaces the old one in its tagged addresses: DNS prefers those.
@@ -510,6 +523,34 @@ mod tests {
         assert_eq!([(); 3].map(|()| settle(&mut state, &members)), [1, 1, 0]);
         assert_eq!((state.nodes().count(), state.instances("web").count()), (1, 1));
         assert_eq!(health(&state, "new"), Some(Status::Passing));
+    }
+
+    #[test]
+    fn a_node_that_returns_has_only_the_roles_that_it_has_reported_since_its_failure() {
+        let claim = |state: &mut StateWithKeys, id: &str| {
+            let service = Service { id: id.into(), name: "db".into(), origin: Origin::Agent, ..Default::default() };
+            let tag = lictor_registry::model::CheckTag { name: "primary".into(), result: Some(Status::Passing) };
+            let check = Check { id: id.into(), service_id: id.into(), status: Status::Passing, ..Default::default() };
+            let checks = vec![Check { tag: Some(Box::new(tag)), origin: Origin::Agent, ..check }];
+            let node = Node::clone(state.node("n1").unwrap());
+            let registration = Registration { node, skip_node_update: true, service: Some(service), checks };
+            state.apply(Index(state.index().0 + 1), Time(0), &Command::Register(Box::new(registration)));
+        };
+        let holders = |state: &State| -> Vec<String> {
+            let holders = state.instances("db").filter(|instance| instance.has_tag("primary"));
+            holders.map(|instance| instance.service.id.to_string()).collect()
+        };
+
+        let mut state = StateWithKeys::default();
+        let alive = member("n1", MemberStatus::Alive);
+        settle(&mut state, std::slice::from_ref(&alive));
+        claim(&mut state, "before");
+        settle(&mut state, &[Member { status: MemberStatus::Failed, ..alive.clone() }]);
+        claim(&mut state, "since");
+        assert_eq!(holders(&state), ["before", "since"]);
+
+        assert_eq!(settle(&mut state, &[alive]), 1);
+        assert_eq!(holders(&state), ["since"]);
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //!
 //! The file is renamed to `peers.json.done` once the entry is durable. A server left out should never start again with
 //! its old data: its vote still counts in the old membership. The others refuse it during the recovery, and later if its
-//! log has diverged (`admission`).
+//! log has diverged (`admission`). `excluded.json` names them for the case that this server restarts in between.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use std::{
 use lictor_base::text_file;
 use lictor_sys::durable_files;
 use openraft::{entry::RaftEntry, errors::NodeNotFound, vote::RaftLeaderIdExt};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
@@ -30,6 +30,7 @@ use super::{
 
 const FILE: &str = "peers.json";
 const DONE: &str = "peers.json.done";
+const EXCLUDED: &str = "excluded.json";
 /// The largest accepted file, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
 const EXPECTED: &str = r#"a list such as [{"id": "NODE-ID", "address": "IP:PORT", "non_voter": false}]"#;
@@ -81,11 +82,11 @@ struct Peer {
     non_voter: bool,
 }
 
-/// A recovery at the start of this process.
-#[derive(Debug)]
+/// A recovery whose membership was the last one at the start of this process.
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Recovered {
-    /// The entry with the forced membership.
-    entry: LogId,
+    /// The term, the leader and the index of the entry with the forced membership.
+    entry: (u64, u64, u64),
     /// The Raft IDs of the former members that it leaves out.
     excluded: BTreeSet<u64>,
 }
@@ -94,7 +95,24 @@ impl Recovered {
     /// Whether the server with this Raft ID must stay outside, given the effective membership. Until the forced entry
     /// is committed, such a server could win this server's vote and overwrite the entry.
     pub fn excludes(&self, id: u64, members: &StoredMembership) -> bool {
-        self.excluded.contains(&id) && members.log_id().is_none_or(|effective| effective <= self.entry)
+        self.excluded.contains(&id) && members.log_id().is_none_or(|effective| effective <= self.entry())
+    }
+
+    fn entry(&self) -> LogId {
+        let (term, leader, index) = self.entry;
+        LogId::new(LeaderId::new_committed(term, leader), index)
+    }
+
+    /// The recovery of an earlier process. Its file is removed once the log no longer ends with its membership.
+    async fn load(path: &Path, log: &LogStore) -> io::Result<Option<Self>> {
+        let Some(text) = read(path)? else { return Ok(None) };
+        let recovered: Self = serde_json::from_slice(&text)?;
+        let (_, membership) = log.last_membership().await?;
+        if membership.is_some_and(|(entry, _)| entry == recovered.entry()) {
+            return Ok(Some(recovered));
+        }
+        durable_files::remove(path)?;
+        Ok(None)
     }
 }
 
@@ -118,7 +136,10 @@ pub(super) async fn recover(
 ) -> Result<Option<Recovered>, RecoveryError> {
     let path = dir.join(FILE);
     let failed = |reason: PeersError| RecoveryError { path: path.clone(), reason };
-    let Some(peers) = load(&path)? else { return Ok(None) };
+    let record = dir.join(EXCLUDED);
+    let record_failed = |error: io::Error| RecoveryError { path: record.clone(), reason: error.into() };
+    let earlier = Recovered::load(&record, log).await.map_err(record_failed)?;
+    let Some(peers) = load(&path)? else { return Ok(earlier) };
 
     let (last, present) = log_end_and_membership(log, stored).await.map_err(|error| failed(error.into()))?;
     let (Some(last), Some(present)) = (last, present) else {
@@ -129,12 +150,14 @@ pub(super) async fn recover(
     let voted = log.vote().map_or(0, |vote| vote.leader_id.term);
     // Raft compares logs by the leader of their last entry first. The next leader in that order keeps the ranks of the
     // remaining servers, whereas their own IDs or votes could let a short log win.
-    let leader = LeaderId::new_committed(last.leader_id.term, last.leader_id.node_id.saturating_add(1));
-    let excluded = present.nodes().map(|(id, _)| *id).filter(|id| members.get_node(id).is_none()).collect();
-    let recovered = Recovered { entry: LogId::new(leader, last.index + 1), excluded };
-    let entry = Entry::new_membership(recovered.entry, members);
+    let position = (last.leader_id.term, last.leader_id.node_id.saturating_add(1), last.index + 1);
+    let former = present.nodes().map(|(id, _)| *id).chain(earlier.into_iter().flat_map(|earlier| earlier.excluded));
+    let recovered =
+        Recovered { entry: position, excluded: former.filter(|id| members.get_node(id).is_none()).collect() };
+    let entry = Entry::new_membership(recovered.entry(), members);
     let vote = Vote::new(voted.max(last.leader_id.term) + 1, raft_id);
 
+    durable_files::replace_with(&record, |file| Ok(serde_json::to_writer(file, &recovered)?)).map_err(record_failed)?;
     log.force(last, vote, entry).await.map_err(|error| failed(error.into()))?;
     durable_files::rename(&path, &dir.join(DONE)).map_err(|error| failed(PeersError::Rename(error)))?;
 
@@ -175,7 +198,7 @@ async fn log_end_and_membership(
     stored: &SnapshotMeta,
 ) -> io::Result<(Option<LogId>, Option<Membership>)> {
     let (last, in_log) = log.last_membership().await?;
-    let membership = in_log.unwrap_or_else(|| stored.last_membership.membership().clone());
+    let membership = in_log.map_or_else(|| stored.last_membership.membership().clone(), |(_, membership)| membership);
     let membership = Some(membership).filter(|members| members.voter_ids().next().is_some());
     Ok((last.max(stored.last_log_id), membership))
 }
@@ -231,7 +254,29 @@ mod tests {
         runtime.block_on(log.blocking_append([first])).unwrap();
         let recover = || drop(runtime.block_on(recover(dir.path(), 1, &log, &SnapshotMeta::default())).unwrap());
         let expected = [Operation::Rename(asked, done), Operation::SyncDirectory(dir.path().into())];
-        assert_eq!(recorder::operations(recover), expected);
+        assert!(recorder::operations(recover).ends_with(&expected));
+    }
+
+    #[tokio::test]
+    async fn the_excluded_servers_stay_out_after_a_restart_until_the_membership_changes() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = LogStore::open(None, |reason| panic!("{reason}")).unwrap();
+        let entry = |term, index| Entry::new_membership(LogId::new(LeaderId::new_committed(term, 1), index), present());
+        log.blocking_append([entry(1, 0)]).await.unwrap();
+
+        // The second file stands for a crash before the first was renamed.
+        for has_file in [true, true, false] {
+            if has_file {
+                let peers = format!(r#"[{{"id": "{}", "address": "10.0.0.1:8300"}}]"#, id(1));
+                fs::write(dir.path().join(FILE), peers).unwrap();
+            }
+            let recovered = recover(dir.path(), 1, &log, &SnapshotMeta::default()).await.unwrap().unwrap();
+            assert_eq!(recovered.excluded, [2, 3].into());
+        }
+
+        log.blocking_append([entry(9, 3)]).await.unwrap();
+        assert!(recover(dir.path(), 1, &log, &SnapshotMeta::default()).await.unwrap().is_none());
+        assert!(!dir.path().join(EXCLUDED).exists());
     }
 
     fn id(number: u128) -> Uuid {

@@ -10,6 +10,7 @@ mod data_dir_lock;
 mod debug_config;
 pub mod exposure;
 mod first_contact;
+mod former_cluster;
 mod handover;
 mod hints;
 mod leader_link;

@@ -152,14 +152,16 @@ impl Reads {
         awaits_restore(self.settings.expected_cluster, &self.reader.load())
     }
 
-    /// Whether a name that a caller does not find may exist all the same. Without a leader, that has two causes:
+    /// Whether a name that a caller does not find may exist all the same. Without a leader, that has three causes:
     ///
     /// - The caller may read nothing. The agent has then lost its tokens or its enrollment, or applies `down_policy`.
     /// - The end of a server's log may have the registration.
+    /// - The view is from a file, and older than what the running hosts have registered.
     pub fn may_miss_names(&self, rights: Option<&Rights>) -> bool {
         let contact = self.backend.contact();
         let sees_nothing = rights.is_some_and(|rights| !rights.sees_any_node() && !rights.sees_any_service());
-        !contact.known_leader && (sees_nothing || contact.has_undecided_writes)
+        !contact.known_leader
+            && (sees_nothing || contact.has_undecided_writes || self.reader.load().may_lack_any_name())
     }
 
     /// Ensures the requested consistency or fails. Waits for an election, but not for servers that have long been without a leader.

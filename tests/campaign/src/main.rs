@@ -93,7 +93,7 @@ struct Options {
     #[arg(long)]
     previous: Option<PathBuf>,
     /// Number of runs at the same time
-    #[arg(long, default_value = "3")]
+    #[arg(long, default_value = "8")]
     jobs: NonZero<usize>,
     /// Look for a smaller failing schedule for this many minutes after each failure
     #[arg(long, default_value_t = 10, value_name = "MINUTES")]

@@ -3,13 +3,16 @@
 use std::{
     env,
     path::Path,
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    sync::{
+        atomic::{AtomicUsize, Ordering::Relaxed},
+        mpsc,
+    },
     time::{Duration, Instant},
 };
 
 use crate::{
     installation::node::write,
-    oracles::Oracle,
+    oracles::{Oracle, truth::Share},
     programs::Programs,
     run::Verdict,
     runner::{LOG_FILE, Runner, SCHEDULE_FILE},
@@ -31,7 +34,8 @@ pub fn run_all(
     let runs = AtomicUsize::new(0);
     let broken = AtomicUsize::new(0);
     println!("running {} at a time; the logs are in {}", runner.jobs, runner.output.display());
-    let (failures, failed) = std::sync::mpsc::channel();
+    let (failures, failed) = mpsc::channel();
+    let (shares, all_shares) = mpsc::channel();
     runner.in_parallel(schedules, |(name, schedule)| {
         let start = Instant::now();
         let directory = runner.output.join(&name);
@@ -40,11 +44,14 @@ pub fn run_all(
         let name =
             format!("{name} ({} s, {skipped} of {} steps skipped)", start.elapsed().as_secs(), schedule.steps.len());
         runs.fetch_add(1, Relaxed);
+        // The receivers outlive this thread.
+        let _ = shares.send(verdict.as_ref().map_or_default(|verdict| verdict.share));
         match verdict {
-            Ok(verdict) if verdict.violations.is_empty() => println!("passed {name}: {}", verdict.summary),
+            Ok(verdict) if verdict.violations.is_empty() => {
+                println!("passed {name}: {}; {}", verdict.summary, verdict.share)
+            }
             Ok(verdict) => {
                 println!("FAILED {name}\n{}", describe(&verdict, &directory));
-                // The receiver outlives this thread.
                 let _ = failures.send((schedule, verdict, directory));
             }
             Err(error) => {
@@ -56,6 +63,9 @@ pub fn run_all(
     let failed: Vec<_> = failed.try_iter().collect();
     let broken = broken.into_inner();
     println!("{} runs in {} s: {} failed, {broken} broken", runs.into_inner(), start.elapsed().as_secs(), failed.len());
+    let mut share = Share::default();
+    all_shares.try_iter().for_each(|own| share += own);
+    println!("the oracle of lookups and health has {share}");
     for (mut schedule, verdict, directory) in failed.iter().filter(|_| !shrink_time.is_zero()).cloned() {
         schedule.steps.truncate(verdict.steps);
         println!("shrinking {} for at most {} s", directory.display(), shrink_time.as_secs());

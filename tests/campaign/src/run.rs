@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     actions::{self, Outcome},
     installation::Installation,
-    oracles::{self, Violation, resources, restarts},
+    oracles::{self, Violation, resources, restarts, truth::Share},
     programs::Programs,
     schedule::{Action, Feature, Schedule, Step},
     timeline::{Time, clock, now},
@@ -28,6 +28,7 @@ pub struct Verdict {
     pub skipped: usize,
     /// What the oracles have judged in the last calm period.
     pub summary: String,
+    pub share: Share,
 }
 
 fn log(line: impl std::fmt::Display) {
@@ -98,6 +99,7 @@ impl Run {
         installation.timeline().forget();
         installation.calm_since = now();
         self.verdict.summary = summary;
+        self.verdict.share = installation.shared.share();
         if !unconverged.is_empty() {
             return Err([unconverged, violations].concat());
         }

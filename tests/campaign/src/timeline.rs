@@ -53,6 +53,11 @@ impl Span {
         self.to.saturating_sub(self.from)
     }
 
+    /// All time up to its end.
+    pub fn so_far(self) -> Self {
+        Self { from: Time::ZERO, ..self }
+    }
+
     pub fn starting_earlier(self, by: Duration) -> Self {
         Self { from: self.from.saturating_sub(by), ..self }
     }
@@ -86,8 +91,10 @@ pub enum Trouble {
     Down(usize),
     Frozen(usize),
     Isolated(usize),
-    /// It may or may not work: it is slow, its disk is full, it may abort, or it has left the cluster.
+    /// It may or may not work: it is throttled, its disk is full, it may abort, or it has left the cluster.
     Impaired(usize),
+    /// Its disk or its link to the servers is slow. Gossip and lookups work.
+    Lagging(usize),
     /// Its data directory was replaced, so it has lost its registrations.
     Replaced(usize),
     Lossy(usize),
@@ -99,11 +106,10 @@ pub enum Trouble {
 impl Trouble {
     /// The agent that the trouble affects as a whole.
     pub fn agent(self) -> Option<usize> {
-        use Trouble::{Cut, Down, Frozen, Impaired, Isolated, Lossy, Procedure, Replaced};
+        use Trouble::{Cut, Down, Frozen, Impaired, Isolated, Lagging, Lossy, Procedure, Replaced};
         match self {
-            Down(agent) | Frozen(agent) | Isolated(agent) | Impaired(agent) | Replaced(agent) | Lossy(agent) => {
-                Some(agent)
-            }
+            Down(agent) | Frozen(agent) | Isolated(agent) | Impaired(agent) | Lagging(agent) | Replaced(agent)
+            | Lossy(agent) => Some(agent),
             Cut(..) | Procedure(_) => None,
         }
     }
@@ -164,7 +170,11 @@ impl Timeline {
 
     /// Records a trouble that began at `from` and ends automatically after `remaining`.
     pub fn record_ongoing(&mut self, trouble: Trouble, from: Time, remaining: Duration) {
-        self.troubles.push((trouble, Span { from, to: now() + remaining }));
+        self.record_span(trouble, Span { from, to: now() + remaining });
+    }
+
+    pub fn record_span(&mut self, trouble: Trouble, span: Span) {
+        self.troubles.push((trouble, span));
     }
 
     pub fn confirm_health(&mut self, servers: &[usize]) {
@@ -200,12 +210,6 @@ impl Timeline {
     /// Whether the agent has had a process for all of `span`.
     pub fn has_run(&self, agent: usize, span: Span) -> bool {
         self.during(span).all(|(trouble, _)| trouble != Trouble::Down(agent))
-    }
-
-    /// Whether agents were killed and powered on again, and nothing else has happened.
-    pub fn is_power_loss(&self) -> bool {
-        let is_part = |action: &Action| matches!(action, Action::Kill | Action::PowerOn | Action::Heal | Action::Calm);
-        self.actions.contains(&Action::PowerOn) && self.actions.iter().all(is_part)
     }
 
     pub fn rollbacks_in(&self, datacenter: usize) -> impl Iterator<Item = &Rollback> {

@@ -15,6 +15,8 @@ mod memory;
 mod outage;
 mod partial_copy;
 mod reload;
+mod roles;
 mod sidecar;
 mod starting;
+mod undenied;
 mod watches;

@@ -3,6 +3,9 @@
 //! Such a check makes Lictor look like the node's home. The leader corrects it only after about 15 seconds, and the host's
 //! services then leave the lookups. So the mirror compares the check with the gossip pool. It copies nothing of a node on
 //! which they disagree, and removes the check if the node's agent runs in Consul.
+//!
+//! They also disagree about a new host whose agent has registered it before the leader adds the check. Its copy would look like
+//! an external node, which stays when the host is gone.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -53,6 +56,11 @@ pub(super) async fn reconcile_members(
         let members = members(seen, node);
         let is_old = seen.lictor.get(&member_check(node)).is_some_and(|check| check.index < last_interruption);
         let is_alive = pool.get(name.as_str()).copied();
+        if members.lictor == Membership::Absent {
+            unconfirmed.extend((is_alive == Some(true)).then(|| node.to_owned()));
+            continue;
+        }
+
         let contradicts_pool = is_old && is_alive.unwrap_or(false) != (members.lictor == Membership::Alive);
         // The leader marks a host as failed that has left Consul since the snapshot.
         let has_left = is_alive.is_none() && !seen.consul.contains_key(node);
@@ -69,11 +77,15 @@ pub(super) async fn reconcile_members(
     Ok(unconfirmed)
 }
 
-/// Whether the node is a member in Lictor's catalog, and that has an effect on what the mirror does next.
+/// Whether the node's membership in Lictor has an effect on what the mirror does next.
 fn needs_confirmation(seen: &Pair<Items>, node: &str, targets: &[Side]) -> bool {
     let members = members(seen, node);
+    if members.lictor == Membership::Absent {
+        return targets.contains(&Side::Consul) && !seen.consul.contains_key(node);
+    }
+
     let check = member_check(node);
     let digests = Pair::each(|side| seen[side].get(&check).map(|check| check.digest));
     let is_written = targets.contains(&Side::Consul) && digests.consul != digests.lictor;
-    members.lictor != Membership::Absent && (members.consul == Membership::Alive || is_written)
+    members.consul == Membership::Alive || is_written
 }

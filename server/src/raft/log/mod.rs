@@ -242,8 +242,8 @@ impl LogStore {
         self.shared.lock().vote
     }
 
-    /// The end of the log, and the last membership in it.
-    pub async fn last_membership(&self) -> io::Result<(Option<LogId>, Option<Membership>)> {
+    /// The end of the log, and the last membership in it with its entry.
+    pub async fn last_membership(&self) -> io::Result<(Option<LogId>, Option<(LogId, Membership)>)> {
         let (last, purged) = {
             let log = self.shared.lock();
             (log.last, log.purged)
@@ -253,8 +253,10 @@ impl LogStore {
         // Read backwards, one entry at a time: the last membership is usually near the end, and entries can be large.
         while end > first {
             let entries = self.shared.read(end - 1..end, usize::MAX).await?;
-            if let Some(EntryPayload::Membership(membership)) = entries.into_iter().next().map(|entry| entry.payload) {
-                return Ok((last, Some(membership)));
+            if let Some(entry) = entries.into_iter().next()
+                && let (id, EntryPayload::Membership(membership)) = (entry.log_id(), entry.payload)
+            {
+                return Ok((last, Some((id, membership))));
             }
             end -= 1;
         }

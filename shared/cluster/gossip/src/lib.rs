@@ -192,9 +192,14 @@ impl Pool {
 
     /// Those of [`Pool::members`] that announce themselves as servers.
     pub fn servers(&self) -> Vec<Member> {
+        self.members_with(tags::has_server_role)
+    }
+
+    /// Those of [`Pool::members`] whose tags are `selected`.
+    pub fn members_with(&self, selected: impl Fn(&BTreeMap<String, String>) -> bool) -> Vec<Member> {
         let protocol = self.shared.lock();
-        let servers = protocol.table.all().filter(|record| !record.facts.pruned && tags::has_server_role(&record.tags));
-        servers.map(member::Record::member).collect()
+        let records = protocol.table.all().filter(|record| !record.facts.pruned && selected(&record.tags));
+        records.map(member::Record::member).collect()
     }
 
     /// The number of [`Pool::members`], without copying them.
@@ -230,12 +235,17 @@ impl Pool {
         self.shared.with(|protocol, now| protocol.set_tags(now, tags))
     }
 
-    /// Announces the value of [`tags::FAILURES`], which [`Pool::set_tags`] keeps. An empty one removes the tag.
+    /// Announces the value of [`tags::FAILURES`], [`tags::ROLES`] or [`tags::NAMES`], which [`Pool::set_tags`] keeps. An empty
+    /// one removes the tag.
     ///
     /// # Errors
     /// As [`Pool::set_tags`].
-    pub fn report_failures(&self, report: String) -> Result<(), RecordError> {
-        self.shared.with(|protocol, now| protocol.report_failures(now, report))
+    pub fn report(&self, tag: &str, report: String) -> Result<(), RecordError> {
+        // Callers repeat their report, which must not wake the pool's task.
+        if self.shared.lock().own().tags.get(tag).map_or("", String::as_str) == report {
+            return Ok(());
+        }
+        self.shared.with(|protocol, now| protocol.report(now, tag, report))
     }
 
     /// Sends an event to every node of the pool, including this one. Returns it with its Lamport time.

@@ -115,7 +115,7 @@ fn reports(extent: &SimulationSize) -> Figure {
     let third = usize::from(extent.nodes / 3);
     for node in 0..third {
         network.call(node, |protocol, now| {
-            protocol.report_failures(now, "0123abcd:ASOrzQ".into()).expect("the report is short");
+            protocol.report(now, FAILURES, "0123abcd:ASOrzQ".into()).expect("the report is short");
             // A report travels with all tags of its member.
             protocol.set_tags(now, tags::own("dc1", uuid::Uuid::max(), None)).expect("the usual tags fit");
         });

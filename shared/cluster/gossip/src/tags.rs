@@ -29,6 +29,12 @@ pub const HOLD: &str = "_hold";
 
 /// The tag with the digests of the member's failed instances, during an outage of the servers.
 pub const FAILURES: &str = "_failures";
+/// The tag with the digests of the roles that the member's instances have.
+pub const ROLES: &str = "_roles";
+/// The tag with the digests of the member's services that other members may not know, during an outage of the servers.
+pub const NAMES: &str = "_names";
+/// The tags that [`Pool::report`](crate::Pool::report) sets.
+pub(crate) const REPORTS: [&str; 3] = [FAILURES, ROLES, NAMES];
 
 /// The tag with a server's port in the WAN pool.
 pub const WAN_PORT: &str = "wan_join_port";

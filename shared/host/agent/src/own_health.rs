@@ -1,8 +1,8 @@
-//! The present health of this host's instances, which other hosts need while the servers cannot tell them.
+//! The present health and roles of this host's instances, which other hosts need while the servers cannot tell them.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lictor_registry::model::{Key, Origin, Service, Status};
+use lictor_registry::model::{CheckTag, Key, Origin, Service, Status};
 
 use crate::{
     Agent,
@@ -39,6 +39,16 @@ impl Agent {
         let groups: BTreeSet<Key> = critical.map(|check| group_of(&check.row)).collect();
         let (failing, healthy) = local.services.values().cloned().partition(|own| groups.contains(&own.id.key()));
         OwnHealth { healthy, failing, is_node_failing: groups.contains(&Key::default()), is_whole: local.is_whole }
+    }
+
+    /// The tag of each check that has one, with its instance.
+    pub fn own_roles(&self) -> Vec<(Arc<Service>, CheckTag)> {
+        let local = self.inner.local();
+        let role = |check: &LocalCheck| {
+            let tag = check.row.own_role()?;
+            Some((local.services.get(&group_of(&check.row))?.clone(), tag.clone()))
+        };
+        local.checks.values().filter_map(role).collect()
     }
 }
 

@@ -17,7 +17,10 @@ use lictor_reads::{
     Caller, Candidate, Known, Lookup, LookupSubject, Missing, Mode, Question, Standing, Unknown, Unresolved, ViewFault,
     explanation::{Explainer, Explanation, Finding},
 };
-use lictor_registry::state::{Policies, State};
+use lictor_registry::{
+    model::Key,
+    state::{Policies, State, Topic},
+};
 use smol_str::SmolStr;
 
 use super::{
@@ -307,6 +310,11 @@ impl Inquiry<'_> {
         let is_readable = |own: &&Candidate| self.rights.sees_instance(&own.instance.node.name, &service);
         let mut instances: Vec<_> = visible(&for_caller).filter(is_readable).cloned().collect();
         if instances.is_empty() {
+            let view = self.responder.reads.reader.load_full();
+            if self.uses_view() && (view.is_uncertain(&Topic::Service(Key::new(&service))) || view.may_lack_any_name())
+            {
+                return Err(Finding::Unavailable(Unknown::Incomplete(Box::new(for_caller)).to_string()));
+            }
             let all = self.rows(LookupSubject::Services).await.unwrap_or_default();
             let names = all.services().map(|own| own.name.as_str()).filter(|own| self.sees_any(&all, own));
             self.facts.similar = similar(&service, names).into_iter().map(String::from).collect();

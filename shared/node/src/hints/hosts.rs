@@ -3,7 +3,7 @@
 //! Without a leader, the past only delays a change. Once the pool is stable, the result depends on the present alone.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     net::IpAddr,
     time::Duration,
 };
@@ -12,7 +12,7 @@ use lictor_base::backoff::slowdown;
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
     model::Key,
-    state::{HostCondition, HostHint},
+    state::{HostCondition, HostHint, InstanceDigest},
 };
 use tokio::time::Instant;
 
@@ -36,7 +36,7 @@ pub(super) struct Present<'a> {
 
 impl Present<'_> {
     /// The hosts that the copy has and the pool lacks.
-    fn missing(&self) -> Vec<(&Key, IpAddr)> {
+    pub fn missing(&self) -> Vec<(&Key, IpAddr)> {
         let known: HashSet<Key> = self.members.iter().map(|member| Key::new(&member.name)).collect();
         let missing = self.recorded.iter().filter(|(name, _)| !known.contains(*name));
         missing.map(|(name, address)| (name, *address)).collect()
@@ -73,6 +73,8 @@ impl Verdicts {
 struct Host {
     /// `None` if only the servers judge it.
     hint: Option<HostHint>,
+    /// Its last report, which counts even if its failure does not.
+    last_report: Option<HostHint>,
     /// `None` if the pool lacks it.
     status: Option<MemberStatus>,
     incarnation: u64,
@@ -84,7 +86,9 @@ impl Host {
     fn counts(&self, verdicts: Verdicts) -> bool {
         match self.hint.as_ref().map(|hint| &hint.condition) {
             Some(HostCondition::Gone) => verdicts == Verdicts::All || self.status == Some(MemberStatus::Left),
-            Some(HostCondition::Alive(failed)) => verdicts != Verdicts::None || !failed.is_empty(),
+            Some(HostCondition::Alive(failed) | HostCondition::Silent(failed)) => {
+                verdicts != Verdicts::None || !failed.is_empty()
+            }
             None => false,
         }
     }
@@ -136,14 +140,28 @@ impl Hosts {
             self.leave_failures_to_servers(&mut hosts);
         }
         self.by_name = hosts;
-        let trusted = self.by_name.iter().filter(|(name, host)| **name == self.own || host.counts(present.verdicts));
-        trusted.filter_map(|(name, host)| Some((name.clone(), host.hint.clone()?))).collect()
+        let trusted = self.by_name.iter().filter_map(|(name, host)| {
+            let counts = *name == self.own || host.counts(present.verdicts);
+            let hint = if counts { &host.hint } else { &host.last_report };
+            Some((name.clone(), hint.clone()?))
+        });
+        trusted.collect()
     }
 
     fn member(&self, member: &Member, now: Instant) -> Host {
-        let hint = HostHint { address: member.address.ip(), condition: self.condition(member) };
-        let mut host =
-            Host { hint: Some(hint), status: Some(member.status), incarnation: member.incarnation, changed_at: None };
+        let address = member.address.ip();
+        let failed = self.failures(member);
+        let last_report = HostHint { address, condition: HostCondition::Silent(failed.clone()) };
+        let mut host = Host {
+            last_report: (!failed.is_empty()).then_some(last_report),
+            hint: Some(HostHint {
+                address,
+                condition: if member.status.is_running() { HostCondition::Alive(failed) } else { HostCondition::Gone },
+            }),
+            status: Some(member.status),
+            incarnation: member.incarnation,
+            changed_at: None,
+        };
         let Some(former) = self.by_name.get(&Key::new(&member.name)) else { return host };
 
         let has_changed = former.incarnation != host.incarnation || former.has_failed() != host.has_failed();
@@ -165,7 +183,7 @@ impl Hosts {
             Some(_) => former.and_then(|former| former.hint.clone()),
             None => Some(HostHint { address, condition: HostCondition::Gone }),
         };
-        Host { hint, status: None, incarnation: 0, changed_at }
+        Host { hint, last_report: None, status: None, incarnation: 0, changed_at }
     }
 
     /// In a recovery, a host counts as gone only if it did so in the outage, and this node was not cut off.
@@ -179,12 +197,9 @@ impl Hosts {
         }
     }
 
-    fn condition(&self, member: &Member) -> HostCondition {
-        if !member.status.is_running() {
-            return HostCondition::Gone;
-        }
+    fn failures(&self, member: &Member) -> BTreeSet<InstanceDigest> {
         // The view has the failures of this host as pending commands.
         let report = member.tags.get(tags::FAILURES).filter(|_| Key::new(&member.name) != self.own);
-        HostCondition::Alive(report.map_or_default(|report| tag::read(report)))
+        report.map_or_default(|report| tag::read(report))
     }
 }

@@ -8,12 +8,15 @@
 //! a *recovery*, in which failures can only be taken back.
 //!
 //! `outages` decides the phase, `report` what this host says, and `hosts` what the pool says. `search` joins missing hosts.
+//! `roles` does the same for the tags of checks, and `names` for services that a copy lacks.
 //! A report is a `tag`, which reaches members that join later and shares the pool's fixed rate
 //! of packets. It lists failures and not healthy endpoints, so that a healthy host sends nothing.
 
 mod hosts;
+mod names;
 mod outages;
 mod report;
+mod roles;
 mod search;
 mod tag;
 #[cfg(test)]
@@ -24,7 +27,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 use lictor_agent::Agent;
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, ticks::next_tick};
-use lictor_gossip::Pool;
+use lictor_gossip::{Pool, tags};
 use lictor_registry::{state::Hints, view::Reader};
 use lictor_telemetry::metrics::{DOUBTED_INSTANCES, REACHABLE_INSTANCES};
 use tokio::{
@@ -32,10 +35,13 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+pub(super) use self::roles::first_tag;
 use self::{
     hosts::{Hosts, Present, Verdicts},
+    names::Names,
     outages::{Outages, Phase},
     report::Report,
+    roles::OwnRoles,
 };
 
 /// The interval of updates, which also limits how often this host's tag changes.
@@ -59,13 +65,24 @@ impl HintExchange {
 
     async fn run(self) {
         let mut outages = Outages::default();
+        let mut own_roles = OwnRoles::default();
+        let mut pool_changes = self.pool.changes();
+        pool_changes.mark_changed();
         loop {
             if self.observe(&mut outages).is_some() {
                 let missing = watch::Sender::default();
                 tokio::select! {
-                    () = self.exchange(&mut outages, &missing) => {}
+                    () = self.exchange(&mut outages, &mut own_roles, &missing) => {}
                     never = search::run(&self.pool, &missing) => match never {},
                 }
+                pool_changes.mark_changed();
+            }
+
+            self.announce_roles(&mut own_roles, None);
+            if pool_changes.borrow_and_update().has_changed() {
+                let roles = roles::with_leader(&self.pool.members_with(roles::is_unconfirmed));
+                self.reader.set_hints(Hints { roles, ..Hints::default() });
+                self.update_metrics();
             }
             match outages.end_of_grace() {
                 // A leader that is found and lost again within the grace must begin a new one.
@@ -82,28 +99,44 @@ impl HintExchange {
     }
 
     /// Returns at the end of the recovery. `missing` gets the addresses to search.
-    async fn exchange(&self, outages: &mut Outages, missing: &watch::Sender<Vec<IpAddr>>) {
+    async fn exchange(&self, outages: &mut Outages, own_roles: &mut OwnRoles, missing: &watch::Sender<Vec<IpAddr>>) {
         let node = self.agent.node();
         let mut report = Report::new(node.clone());
-        let mut hosts = Hosts::new(node.name.key());
+        let own_name = node.name.key();
+        let mut hosts = Hosts::new(own_name.clone());
+        let mut names = Names::default();
         let mut pool_changes = self.pool.changes();
+        let mut has_names = false;
         let mut last_inputs = None;
         let mut last_recorded = HashMap::new();
 
         while let Some(phase) = self.observe(outages) {
             let copy = self.reader.base();
-            self.announce(report.update(&self.agent.own_health(), &copy, phase));
+            let own = self.agent.own_health();
+            self.announce(tags::FAILURES, report.update(&own, &copy, phase));
+            self.announce_roles(own_roles, Some(phase));
+            // In a recovery, a report lasts until the servers have its services.
+            if phase == Phase::Outage || has_names {
+                let tag = names::report(node, &own, &copy, outages.had_leader());
+                has_names = !tag.is_empty();
+                self.announce(tags::NAMES, tag);
+            }
 
             let recorded = copy.agent_addresses();
             let verdicts = Verdicts::new(phase, self.pool.was_isolated(), self.has_protection);
             let has_leader = self.backend.contact().known_leader;
-            let inputs = Some((phase, verdicts, has_leader));
+            let inputs = Some((phase, verdicts, has_leader, outages.caught_up()));
             let has_news =
                 pool_changes.borrow_and_update().has_changed() || inputs != last_inputs || recorded != last_recorded;
             if has_news || hosts.is_settling() {
                 let present = Present { members: &self.pool.known(), recorded: &recorded, phase, verdicts };
-                let hosts = hosts.update(&present, Instant::now());
-                self.reader.set_hints(Hints { hosts, outage_end: phase.outage_end() });
+                self.reader.set_hints(Hints {
+                    hosts: hosts.update(&present, Instant::now()),
+                    outage_end: phase.outage_end(),
+                    caught_up: outages.caught_up(),
+                    roles: roles::without_leader(&present, &own_name),
+                    unlisted: names.update(&present, &own_name, &copy, outages.had_leader()),
+                });
                 missing.send_replace(if has_leader { Vec::new() } else { present.missing_addresses() });
             }
             last_inputs = inputs;
@@ -113,14 +146,19 @@ impl HintExchange {
             next_tick(TICK).await;
         }
 
-        self.announce(String::new());
-        self.reader.set_hints(Hints::default());
-        self.update_metrics();
+        self.announce(tags::FAILURES, String::new());
+        self.announce(tags::NAMES, String::new());
     }
 
-    fn announce(&self, tag: String) {
-        if let Err(error) = self.pool.report_failures(tag) {
-            tracing::debug!(%error, "cannot report failed instances");
+    fn announce_roles(&self, own_roles: &mut OwnRoles, phase: Option<Phase>) {
+        let offered = self.agent.own_roles();
+        let offered = offered.iter().map(|(service, tag)| (&**service, tag));
+        self.announce(tags::ROLES, own_roles.update(self.agent.node(), offered, &self.reader.base(), phase));
+    }
+
+    fn announce(&self, tag: &str, report: String) {
+        if let Err(error) = self.pool.report(tag, report) {
+            tracing::debug!(%error, tag, "cannot report to the gossip pool");
         }
     }
 

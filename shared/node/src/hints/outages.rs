@@ -37,12 +37,18 @@ pub(super) struct Outages {
     lost_at: Option<Instant>,
     /// The last moment of an outage whose recovery has not ended, and the index of the view then.
     last_outage: Option<(Instant, Index)>,
+    /// The first index of a recovery that was read from a current view.
+    caught_up: Option<Index>,
 }
 
 impl Outages {
     /// Returns `None` in normal operation. `index` is that of the view.
     pub fn observe(&mut self, contact: Contact, index: Index, members: usize, now: Instant) -> Option<Phase> {
         if contact.is_current() {
+            // The index is read before the contact, so only a second observation proves that it is current.
+            if self.phase != Some(Phase::Outage) {
+                self.caught_up.get_or_insert(index);
+            }
             self.had_leader = true;
             self.lost_at = None;
             self.last_outage.take_if(|(end, _)| now - *end >= RECOVERY * slowdown(members));
@@ -50,8 +56,18 @@ impl Outages {
         } else if self.is_outage(contact, now) {
             self.last_outage = Some((now, index));
             self.phase = Some(Phase::Outage);
+            self.caught_up = None;
         }
         self.phase
+    }
+
+    /// Whether the view has been current since the start of this process.
+    pub fn had_leader(&self) -> bool {
+        self.had_leader
+    }
+
+    pub fn caught_up(&self) -> Option<Index> {
+        self.caught_up
     }
 
     /// When an outage begins unless a leader is found. `None` while there is a leader.

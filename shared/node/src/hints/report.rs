@@ -14,7 +14,7 @@ use lictor_registry::{
 
 use super::{
     outages::Phase,
-    tag::{self, MAX_DIGESTS},
+    tag::{self, Digest},
 };
 
 /// An instance that other hosts should leave out.
@@ -50,7 +50,7 @@ impl Report {
 
         let mut failures: Vec<Failure> = failures.into_iter().collect();
         failures.sort_by_cached_key(|failure| host.is_excluded(&failure.id));
-        self.failures = failures.into_iter().take(MAX_DIGESTS).collect();
+        self.failures = failures.into_iter().take(InstanceDigest::MOST).collect();
         if self.failures.is_empty() { String::new() } else { self.tag(&host) }
     }
 
@@ -70,7 +70,7 @@ impl Report {
             taken.extend(unreported.map(|id| InstanceDigest::of(&name, &id)));
         }
 
-        tag::write(&self.failures.iter().map(digest).filter(|digest| !taken.contains(digest)).collect())
+        tag::write("", &self.failures.iter().map(digest).filter(|digest| !taken.contains(digest)).collect())
     }
 }
 

@@ -32,7 +32,9 @@ pub struct Pools {
 impl Pools {
     pub async fn start(config: &Config, identity: &Identity, tasks: &Tasks) -> Result<Self, RoleError> {
         let Identity { cluster, tags, .. } = identity;
-        let lan = Pool::start(pool_config(config, tags.clone(), cluster)?, tasks).await?;
+        let mut lan_tags = tags.clone();
+        lan_tags.extend(config.values.discovery_hints.then(crate::hints::first_tag));
+        let lan = Pool::start(pool_config(config, lan_tags, cluster)?, tasks).await?;
         let wan = wan::start(config, tags.clone(), cluster, tasks).await?;
         rejoin_addresses::start_saving(config, &lan, wan.as_ref(), tasks);
         Ok(Self { lan, wan })

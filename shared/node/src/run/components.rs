@@ -25,6 +25,7 @@ use uuid::Uuid;
 use crate::{
     NodeContext, Role, RoleError, TakeProfile,
     checkups::Examiner,
+    former_cluster,
     hints::HintExchange,
     leader_link::LeaderLink,
     leaderless,
@@ -147,6 +148,7 @@ impl Components<'_> {
         let lan = &self.pools.lan;
         unlisted_servers::watch(flags.clone(), self.config, lan.clone(), self.notices.clone(), self.tasks);
         leaderless::start(servers.backend.clone(), self.tasks);
+        former_cluster::forget_after(self.config.values.discovery_max_stale, self.reader.clone(), self.tasks);
         if self.config.values.discovery_hints {
             let exchange = HintExchange {
                 agent: agent.clone(),

@@ -19,11 +19,11 @@ use tokio::time::timeout;
 
 use super::{
     failover::Servers,
-    snapshot::{has_trusted, may_fail_over},
+    snapshot::{has_trusted, incomplete, may_fail_over},
 };
 use crate::{
     Caller, Candidate, Confirmed, Known, LookupError, Missing, Mode, Question, Reads, Reply, Resolution, Standing,
-    Unknown, Unresolved, forwarded_near, lookup::ServerRequest,
+    Unresolved, forwarded_near, lookup::ServerRequest,
 };
 
 /// How long a DNS client waits for a server if the view has a result. The server may have vanished a moment ago.
@@ -188,7 +188,7 @@ impl Reads {
 
         let known = self.snapshot(&state, rights, question.mode).execute(query, question)?;
         if known.is_empty() && self.own_token(query).is_some() {
-            return Err(Unresolved::Unknown(Unknown::Incomplete(Box::new(known))));
+            return Err(incomplete(known));
         }
         Ok(known)
     }

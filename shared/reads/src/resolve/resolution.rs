@@ -30,7 +30,9 @@ pub enum Unknown {
     #[error(transparent)]
     View(#[from] ViewFault),
     /// None of these instances is served, but there may be others.
-    #[error("this agent finds no instance, and cannot ask the servers for those that it may lack")]
+    #[error(
+        "this agent finds no instance, but may lack some: it has no leader, or its new cluster has restored no snapshot yet"
+    )]
     Incomplete(Box<Known>),
     #[error(transparent)]
     Servers(#[from] LookupError),
@@ -83,6 +85,8 @@ pub struct Known {
     pub is_by_distance: bool,
     /// Whether there is a hint against each served instance. They are served because no other one was found.
     pub is_doubted: bool,
+    /// Whether no instance is known to have the requested role, but one may have it. Clients must drop its former holder.
+    pub is_role_uncertain: bool,
     pub(crate) instances: Vec<Candidate>,
 }
 

@@ -131,7 +131,7 @@ impl Selector<'_> {
         match instance.hint {
             Some(Hint::HostGone) => self.ignored_checks().iter().all(|id| id.key() != Key::new(SERF_HEALTH)),
             Some(Hint::Reported) => instance.checks.iter().all(|check| check.is_liveness() || !self.ignores(check)),
-            Some(Hint::Reachable) | None => false,
+            Some(Hint::Reachable | Hint::Role) | None => false,
         }
     }
 }

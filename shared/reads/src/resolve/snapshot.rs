@@ -7,7 +7,7 @@ use lictor_registry::{
 };
 
 use super::select::Selector;
-use crate::{Known, Missing, Question, Resolution, Source, Target, Unknown, Unresolved};
+use crate::{Candidate, Known, Missing, Question, Resolution, Source, Standing, Target, Unknown, Unresolved};
 
 /// The settings of this agent that select instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Snapshot<'_> {
             return self.has_rows(question.name(), question.wants_proxies).then(|| self.select(question));
         };
 
-        let Ok(Some(query)) = self.state.find_query(name) else { return Some(Ok(Known::missing(Missing::Query))) };
+        let Ok(Some(query)) = self.state.find_query(name) else { return Some(self.without_query(name)) };
         let wanted = &query.service;
         if !query.token.0.is_empty() || self.lacks_tables(wanted, question) || !self.has_rows(&wanted.service, false) {
             return None;
@@ -50,7 +50,7 @@ impl Snapshot<'_> {
 
     /// Answers a question about a service that the state has.
     pub fn select(&self, question: &Question<'_>) -> Resolution {
-        self.complete(Known { index: self.state.index(), ..self.candidates(question, None) })
+        self.complete(Known { index: self.state.index(), ..self.candidates(question, None) }, question)
     }
 
     /// Executes a prepared query on the rows that the state has, and with the caller's permissions.
@@ -60,7 +60,7 @@ impl Snapshot<'_> {
 
         let topics = [Topic::Query(query.id), Topic::Service(Key::new(&known.service))];
         let index = topics.iter().map(|topic| self.state.index_of(topic)).max().unwrap_or_default();
-        self.complete(Known { index, dns_ttl: query.dns_ttl.clone(), ..known })
+        self.complete(Known { index, dns_ttl: query.dns_ttl.clone(), ..known }, question)
     }
 
     /// Whether a prepared query needs the coordinates or the mesh proxies. A partial state leaves those to a server.
@@ -92,19 +92,46 @@ impl Snapshot<'_> {
         selector.select(self.state.instances(service).map(|instance| (instance, protected.contains(instance))))
     }
 
-    /// An empty result counts only if the state cannot lack an instance.
-    fn complete(&self, known: Known) -> Resolution {
-        let has_own_only =
-            || self.state.has_own_only(&Topic::Service(Key::new(&known.service))) && self.may_read(&known.service);
-        if known.is_empty() && (self.may_miss_names || has_own_only()) {
-            return Err(Unresolved::Unknown(Unknown::Incomplete(Box::new(known))));
+    /// An empty result counts only if the state cannot lack an instance. A role is the exception: a client that gets no
+    /// answer keeps calling the instance that has given it up.
+    fn complete(&self, known: Known, question: &Question<'_>) -> Resolution {
+        if !known.is_empty() {
+            return Ok(known);
         }
-        Ok(known)
+        let topic = Topic::Service(Key::new(&known.service));
+        let is_uncertain = self.state.has_own_only(&topic) || self.state.is_uncertain(&topic);
+        let may_lack_instances = self.may_miss_names || (is_uncertain && self.may_read(&known.service));
+
+        let without_role = || known.candidates().iter().filter(|candidate| lacks_role(candidate, question));
+        if without_role().next().is_some() {
+            let is_role_uncertain = may_lack_instances || without_role().any(|own| own.instance.hint.is_some());
+            return Ok(Known { is_role_uncertain, ..known });
+        }
+        if may_lack_instances { Err(incomplete(known)) } else { Ok(known) }
+    }
+
+    fn without_query(&self, name: &str) -> Resolution {
+        let known = Known::missing(Missing::Query);
+        if self.state.had_query(name) { Err(incomplete(known)) } else { Ok(known) }
     }
 
     fn may_read(&self, service: &str) -> bool {
         self.rights.is_none_or(|rights| rights.allow(Resource::Service, Level::Read, service))
     }
+}
+
+/// Whether the instance may be left out only because it lacks a role that it offers.
+fn lacks_role(Candidate { instance, standing }: &Candidate, question: &Question<'_>) -> bool {
+    let mut lacking = instance.offered_roles().filter(|role| !instance.has_tag(role));
+    match standing {
+        Standing::LacksTag => lacking.any(|role| question.tags.iter().any(|tag| Key::compare(tag, role).is_eq())),
+        Standing::Filtered => lacking.next().is_some(),
+        _ => false,
+    }
+}
+
+pub(super) fn incomplete(known: Known) -> Unresolved {
+    Unresolved::Unknown(Unknown::Incomplete(Box::new(known)))
 }
 
 pub(super) fn has_trusted(resolution: &Resolution) -> bool {

@@ -67,6 +67,10 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::RemoveHost => hosts::remove(installation, step),
         Action::RevokeHost => hosts::revoke(installation, step),
         Action::ReplaceCa => authority::replace(installation),
+        Action::MoveRole => {
+            installation.shared.move_role();
+            Ok(Outcome::Done)
+        }
         Action::Freeze => processes::freeze(installation, step),
         Action::SlowServer => return slowness::throttle(installation, step),
         Action::SlowDisk => slowness::delay_disk(installation, step),
@@ -146,7 +150,7 @@ fn heal(installation: &mut Installation, selected: impl Fn(usize) -> bool) -> Re
             Some(Fault::FullDisk) => disks::free(installation, at)?,
             Some(Fault::ForeignDisk) => disks::start_empty(installation, at)?,
         }
-        installation.timeline().end(|trouble| trouble == Trouble::Impaired(at));
+        installation.timeline().end(|trouble| [Trouble::Impaired(at), Trouble::Lagging(at)].contains(&trouble));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use lictor_tests::{command::attempt, wait};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Outcome, Performed, for_intact_targets, intact_targets, one_server, settle};
+use super::{Outcome, Performed, for_intact_targets, one_server, settle, slowness};
 use crate::{
     installation::{Fault, Installation, Node, RPC_PORT, node},
     oracles::{Oracle, Violation},
@@ -22,10 +22,18 @@ const CLOCK_JUMPS: [&str; 3] = ["+10m", "-2h", "+4d"];
 /// Longest time from a leader's exit until the others have its successor. An election after a timeout takes longer.
 const HANDOVER_LIMIT: Duration = Duration::from_millis(700);
 
+/// Also kills an agent that lags or is frozen. A narrow link and a partition last until `heal`.
 pub fn kill(installation: &mut Installation, step: Step) -> Performed {
-    let targets = intact_targets(installation, step);
+    let mut targets = installation.resolve(step.datacenter, step.target);
+    targets.retain(|&at| {
+        !matches!(installation.nodes[at].fault, Some(Fault::Killed | Fault::FullDisk | Fault::ForeignDisk))
+    });
     installation.kill(&targets);
-    targets.iter().for_each(|&at| installation.nodes[at].fault = Some(Fault::Killed));
+    for at in targets {
+        if installation.nodes[at].fault.replace(Fault::Killed) == Some(Fault::HangingDisk) {
+            slowness::resume_disk(installation, at)?;
+        }
+    }
     Ok(Outcome::Done)
 }
 
@@ -42,7 +50,7 @@ pub fn power_on(installation: &mut Installation, step: Step) -> Performed {
 
 pub fn reboot(installation: &mut Installation, step: Step) -> Performed {
     let mut targets = installation.resolve(step.datacenter, step.target);
-    targets.retain(|&at| matches!(installation.nodes[at].fault, None | Some(Fault::FullDisk)));
+    targets.retain(|&at| matches!(installation.nodes[at].fault, None | Some(Fault::FullDisk | Fault::NarrowLink)));
     installation.kill(&targets);
     targets.iter().try_for_each(|&at| installation.start(at))?;
     Ok(if targets.is_empty() { Outcome::Skipped("the target has another fault") } else { Outcome::Done })

@@ -105,7 +105,7 @@ pub fn recover(installation: &mut Installation, step: Step) -> Performed {
         for &at in &servers {
             installation.nodes[at].fault = None;
             installation.nodes[at].set_disk_full(false)?;
-            installation.timeline().end(|trouble| trouble == Trouble::Impaired(at));
+            installation.timeline().end(|trouble| [Trouble::Impaired(at), Trouble::Lagging(at)].contains(&trouble));
         }
         write_peers(&installation.nodes[survivor])?;
         heal(installation, |_| false)?;

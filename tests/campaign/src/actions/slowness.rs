@@ -46,7 +46,7 @@ pub fn throttle(installation: &mut Installation, step: Step) -> Performed {
 pub fn delay_disk(installation: &mut Installation, step: Step) -> Performed {
     let servers = intact_servers(installation, step);
     for &at in &servers {
-        installation.timeline().begin(Trouble::Impaired(at));
+        installation.timeline().begin(Trouble::Lagging(at));
         installation.kill(&[at]);
         installation.nodes[at].fault = Some(Fault::SlowDisk);
         installation.start_with(at, vec![("LICTOR_SLOW_DISK_MS", variant(step, &DISK_DELAYS_MS).to_string())])?;
@@ -59,7 +59,7 @@ pub fn hang_disk(installation: &mut Installation, step: Step) -> Performed {
     if installation.nodes[at].fault.is_some() {
         return Ok(HAS_FAULT);
     }
-    installation.timeline().begin(Trouble::Impaired(at));
+    installation.timeline().begin(Trouble::Lagging(at));
     installation.nodes[at].fault = Some(Fault::HangingDisk);
     let disks = installation.hanging_syncs.as_ref().ok_or("the disks cannot hang".to_owned())?;
     disks.hang(&installation.nodes[at].name).map_err(|error| error.to_string())?;
@@ -116,7 +116,7 @@ pub fn outrun(installation: &mut Installation, datacenter: usize) -> Performed {
 }
 
 fn narrow(installation: &mut Installation, at: usize, direction: Direction) {
-    installation.timeline().begin(Trouble::Impaired(at));
+    installation.timeline().begin(Trouble::Lagging(at));
     installation.nodes[at].fault = Some(Fault::NarrowLink);
     installation.network.narrow(installation.nodes[at].place, direction, RPC_PORT);
 }

@@ -1,7 +1,7 @@
 //! Health reports are true while faults last: a host that is gone is not reported as healthy, one that is there is not
 //! reported as failed, and an agent that is cut off claims no leader.
 
-use std::{sync::Mutex, time::Duration};
+use std::sync::Mutex;
 
 use lictor_tests::agent::texts;
 use rand::RngExt;
@@ -9,14 +9,12 @@ use rand::RngExt;
 use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
-    oracles::{Oracle, Violation},
-    timeline::{Span, Timeline, Trouble},
+    oracles::{
+        Oracle, Violation,
+        truth::{Expected, Truth},
+    },
+    timeline::{Span, Timeline},
 };
-
-/// Longest time until a host that is gone is reported. Gossip alone takes 4 to 6 seconds.
-const DETECTION: Duration = Duration::from_secs(12);
-/// Other hosts do not notice an absence up to this long.
-const UNNOTICED: Duration = Duration::from_millis(2500);
 
 #[derive(Default)]
 pub struct Health {
@@ -61,10 +59,17 @@ impl Workload for Health {
         locked(&self.reports).push(Report { agent: caller.agent, span: reply.span, source, healthy, claims_leader });
     }
 
-    fn judge(&self, _: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+    fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+        let truth = Truth::new(timeline, &installation.schedule);
         let reports = taken(&self.reports);
         for report in &reports {
-            if let Some(wrong) = report.check(timeline) {
+            let verdicts = report.verdicts(&truth);
+            let lacks_leader = truth.knows_of_no_leader(report.agent, report.span);
+            let of_leader = lacks_leader.then_some(Expected::Absent);
+            installation.shared.count(&truth, report.span, verdicts.iter().map(|(_, own)| *own).chain(of_leader));
+
+            let claim = (lacks_leader && report.claims_leader).then(|| "claims a leader, although it has none".into());
+            if let Some(wrong) = claim.or_else(|| report.contradiction(&verdicts)) {
                 let name = &timeline.members[report.agent].name;
                 return Err(
                     Oracle::Health.violated(format!("{:?} at {name} at {} {wrong}", report.source, report.span))
@@ -76,48 +81,29 @@ impl Workload for Health {
 }
 
 impl Report {
-    fn check(&self, timeline: &Timeline) -> Option<String> {
-        let own = &timeline.members[self.agent];
-        let neighbours = || {
-            (0..).zip(&timeline.members).filter(|(_, member)| member.datacenter == own.datacenter && !member.is_retired)
+    /// The verdict about each host that the report may name.
+    fn verdicts<'a>(&self, truth: &Truth<'a>) -> Vec<(&'a str, Expected)> {
+        let members = &truth.timeline.members;
+        let datacenter = members[self.agent].datacenter;
+        let named = (0..).zip(members).filter(|(_, member)| {
+            member.datacenter == datacenter
+                && !member.is_retired
+                && (member.is_server || self.source != Source::Autopilot)
+        });
+        let verdict = |owner| match (self.source, truth.liveness(self.agent, owner, self.span)) {
+            // The other sources have further reasons to omit a host.
+            (Source::Autopilot | Source::Service, Expected::Present) => Expected::Either,
+            (Source::Service, _) if truth.is_protected => Expected::Either,
+            (_, verdict) => verdict,
         };
-        let window = self.span.starting_earlier(DETECTION);
-        let lasts = |trouble| {
-            timeline
-                .during(window)
-                .any(|(other, span)| other == trouble && span.from <= window.from && span.to >= window.to)
-        };
-        let can_lead_alone = own.is_server && neighbours().filter(|(_, member)| member.is_server).count() < 3;
-        if self.claims_leader && !can_lead_alone && lasts(Trouble::Isolated(self.agent)) {
-            return Some("claims a leader, although it is cut off".into());
-        }
-        if !timeline.has_majority(self.agent, self.span) {
-            return None;
-        }
-        // With several troubles at the same time, reports are held back, or come from a leader that does not reach every agent.
-        let troubles: Vec<_> = timeline.during(Span { to: self.span.to, ..Span::ALWAYS }).collect();
-        neighbours().filter(|(_, member)| member.is_server || self.source != Source::Autopilot).find_map(
-            |(at, member)| {
-                let is_healthy = self.healthy.contains(&member.name);
-                let is_only_one = troubles.iter().all(|(trouble, _)| trouble.agent() == Some(at));
-                let is_gone = [Trouble::Down(at), Trouble::Frozen(at), Trouble::Isolated(at)].into_iter().any(lasts);
-                let is_there = match troubles[..] {
-                    [] | [(Trouble::Lossy(_), _)] => is_only_one,
-                    [(Trouble::Down(_), span)] => is_only_one && span.length() < UNNOTICED && member.is_established,
-                    _ => troubles.iter().all(|(trouble, _)| {
-                        trouble.agent().is_some_and(|other| other != at && !timeline.members[other].is_server)
-                    }),
-                };
-                match is_healthy {
-                    true if is_gone && is_only_one => {
-                        Some(format!("reports {} as healthy, which is gone", member.name))
-                    }
-                    false if is_there && member.is_established && self.source == Source::SerfHealth => {
-                        Some(format!("reports {} as failed", member.name))
-                    }
-                    _ => None,
-                }
-            },
-        )
+        named.map(|(owner, member)| (member.name.as_str(), verdict(owner))).collect()
+    }
+
+    fn contradiction(&self, verdicts: &[(&str, Expected)]) -> Option<String> {
+        verdicts.iter().find_map(|(name, verdict)| match (self.healthy.iter().any(|own| own == name), verdict) {
+            (true, Expected::Absent) => Some(format!("reports {name} as healthy, which is gone")),
+            (false, Expected::Present) => Some(format!("reports {name} as failed")),
+            _ => None,
+        })
     }
 }

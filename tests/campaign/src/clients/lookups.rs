@@ -1,5 +1,5 @@
-//! Lookups never fail: an agent that keeps running finds the unchanging service `web` by HTTP, DNS and its proxy, whatever
-//! happens to servers and networks. The index of a changing service never decreases.
+//! Lookups never fail: an agent finds the unchanging service `web` by HTTP, DNS and its proxy, whatever happens to servers and
+//! networks, also after a restart. The index of a changing service never decreases while its process runs.
 
 use std::{collections::HashMap, sync::Mutex};
 
@@ -9,25 +9,35 @@ use rand::RngExt;
 use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{DNS_PORT, Installation, PROXY_PORT, setup::WEB_PORT, tokens},
-    oracles::{Oracle, Violation},
+    oracles::{
+        Oracle, Violation,
+        truth::{Asked, Expected, Truth},
+    },
     schedule::Feature,
-    timeline::{Span, Timeline, Trouble, now},
+    timeline::{Span, Time, Timeline, now},
 };
 
 #[derive(Default)]
 pub struct Lookups {
-    /// The agent, the time, and the fault.
-    made: Mutex<Vec<(usize, Span, Option<String>)>>,
-    /// The index of `app` in each agent's last answer.
-    indexes: Mutex<HashMap<usize, u64>>,
+    made: Mutex<Vec<Lookup>>,
+    /// The index of `app` in each agent's last answer, and the time of that request.
+    indexes: Mutex<HashMap<usize, (u64, Time)>>,
+}
+
+struct Lookup {
+    agent: usize,
+    span: Span,
+    is_for_web: bool,
+    wrong: Option<String>,
 }
 
 impl Lookups {
     fn check_index(&self, caller: &mut Caller) -> Option<String> {
         let reply = caller.send(Some(tokens::READER), "GET", "/v1/health/service/app?stale", "");
         let index: u64 = reply.with_status(200)?.header("x-consul-index")?.parse().ok()?;
-        let before = locked(&self.indexes).insert(caller.agent, index)?;
-        (index < before).then(|| format!("the index of app has gone back from {before} to {index}"))
+        let (before, time) = locked(&self.indexes).insert(caller.agent, (index, reply.span.from))?;
+        let is_same_process = caller.shared.timeline().has_run(caller.agent, Span::since(time));
+        (index < before && is_same_process).then(|| format!("the index of app has gone back from {before} to {index}"))
     }
 }
 
@@ -43,7 +53,8 @@ fn check_proxy(caller: &mut Caller) -> Option<String> {
 impl Workload for Lookups {
     fn read(&self, caller: &mut Caller) {
         let start = now();
-        let wrong = if caller.random.random_bool(0.3) {
+        let is_for_web = caller.random.random_bool(0.7);
+        let wrong = if !is_for_web {
             self.check_index(caller)
         } else if caller.random.random_bool(0.2) {
             check_proxy(caller)
@@ -57,36 +68,36 @@ impl Workload for Lookups {
             let is_found = reply.json().is_some_and(|rows| rows[0]["Service"]["Port"] == WEB_PORT);
             (!is_found).then(|| format!("HTTP{mode}: {}", reply.describe()))
         };
-        locked(&self.made).push((caller.agent, Span::since(start), wrong));
+        locked(&self.made).push(Lookup { agent: caller.agent, span: Span::since(start), is_for_web, wrong });
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
         locked(&self.indexes).clear();
-        let mut made = taken(&self.made);
-        made.retain(|(agent, span, _)| is_promised(timeline, *agent, *span));
-        // Slow lines lose queries, too.
-        let is_excused =
-            |wrong: &&String| installation.schedule.has(Feature::SlowLines) && wrong.starts_with("DNS: Err");
-        match made
-            .iter()
-            .find_map(|(agent, span, wrong)| Some((agent, span, wrong.as_ref().filter(|wrong| !is_excused(wrong))?)))
-        {
-            Some((agent, span, wrong)) => {
-                Err(Oracle::Lookups.violated(format!("{} at {span}: {wrong}", timeline.members[*agent].name)))
+        let truth = Truth::new(timeline, &installation.schedule);
+        let mut seen: HashMap<usize, Span> = HashMap::new();
+        let mut judged = 0;
+        for Lookup { agent, span, is_for_web, wrong } in taken(&self.made) {
+            // Slow lines lose queries, too.
+            let may_be_lost = installation.schedule.has(Feature::SlowLines);
+            if may_be_lost && wrong.as_ref().is_some_and(|wrong| wrong.starts_with("DNS: Err")) {
+                continue;
             }
-            None => Ok(made.len()),
-        }
-    }
-}
 
-/// Whether the agent has run since the last calm period, and the registry has had the service all the time.
-fn is_promised(timeline: &Timeline, agent: usize, lookup: Span) -> bool {
-    let so_far = Span { to: lookup.to, ..Span::ALWAYS };
-    let is_rolled_back = timeline.rollbacks.iter().any(|rollback| rollback.operation.overlaps(so_far));
-    let has_stopped = timeline.during(so_far).any(|(trouble, span)| match trouble {
-        Trouble::Down(other) | Trouble::Impaired(other) => other == agent,
-        Trouble::Frozen(other) | Trouble::Lossy(other) => other == agent && span.overlaps(lookup),
-        _ => false,
-    });
-    !is_rolled_back && !has_stopped && timeline.has_tokens(agent, so_far)
+            let verdict = truth.external(Asked { agent, span, seen: seen.get(&agent).copied() });
+            if is_for_web && timeline.has_run(agent, span) {
+                installation.shared.count(&truth, span, [verdict].into_iter());
+            }
+            judged += usize::from(verdict == Expected::Present);
+            match wrong {
+                Some(wrong) if verdict == Expected::Present => {
+                    return Err(
+                        Oracle::Lookups.violated(format!("{} at {span}: {wrong}", timeline.members[agent].name))
+                    );
+                }
+                None if is_for_web => seen.entry(agent).or_insert(span).to = span.to,
+                _ => {}
+            }
+        }
+        Ok(judged)
+    }
 }

@@ -1,5 +1,5 @@
 //! The clients of a run. Every agent has one thread that reads and one that writes, so that a write that waits for a
-//! leader delays no read. Each thread takes turns among the schedule's workloads.
+//! leader delays no read. Each takes turns among the schedule's workloads. A third makes the changes that are due at a certain time.
 //!
 //! A request is sent once. Workloads record what happened, and judge it in the next calm period.
 
@@ -10,7 +10,7 @@ mod calls;
 mod containers;
 mod drains;
 mod health;
-pub mod hints;
+mod hints;
 mod history;
 mod key_watches;
 mod keys;
@@ -41,15 +41,22 @@ use self::caller::{Caller, Demands};
 pub use self::registrations::TTL;
 use crate::{
     installation::{Installation, LIMIT},
-    oracles::Violation,
+    oracles::{
+        Violation,
+        truth::{Expected, Share, Truth},
+    },
     schedule::{Feature, Schedule},
-    timeline::Timeline,
+    timeline::{Span, Timeline, now},
 };
 
 /// Requests per second in the whole installation. Debug builds of several installations share a small machine.
 const READS_PER_SECOND: f64 = 80.0;
 const WRITES_PER_SECOND: f64 = 25.0;
 const BUSY_WRITES_PER_SECOND: f64 = 400.0;
+/// The pause of the thread for changes that are due.
+const STEERING_PAUSE: Duration = Duration::from_millis(100);
+/// How long `move-role` waits for agents that have a fault.
+const MOVE_LIMIT: Duration = Duration::from_secs(3);
 
 /// A kind of client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -86,7 +93,7 @@ pub enum Kind {
     Agentless,
     /// Requests with bodies through the service proxy, to instances on the other hosts
     Calls,
-    /// Instances that fail and recover, and the content of lookups while servers are away and after a power loss
+    /// Instances that fail and recover, a role that moves, and the content of their lookups
     Hints,
     /// Numbered writes, and reads whose stated age must account for the missing ones
     Ages,
@@ -145,6 +152,14 @@ trait Workload: Send + Sync {
 
     fn write(&self, _caller: &mut Caller) {}
 
+    /// Makes the changes that are due. It is called often, and needs no turn.
+    fn steer(&self, _caller: &mut Caller) {}
+
+    /// Whether the agent has the role that it should have now.
+    fn is_steered(&self, _shared: &Shared, _agent: usize) -> bool {
+        true
+    }
+
     /// Checks what must hold once the installation is calm. It is repeated until it succeeds or the time is up.
     /// The first call may be the last, so it must not depend on the requests of an earlier call.
     fn converged(&self, _installation: &Installation) -> Result<(), Violation> {
@@ -173,6 +188,9 @@ pub struct Shared {
     busy_threads: AtomicUsize,
     attached_agents: AtomicUsize,
     next_number: AtomicU64,
+    /// How often a step has passed the role on.
+    role_moves: AtomicUsize,
+    share: Mutex<Share>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -201,6 +219,8 @@ impl Shared {
             busy_threads: AtomicUsize::new(0),
             attached_agents: AtomicUsize::new(0),
             next_number: AtomicU64::new(1),
+            role_moves: AtomicUsize::new(0),
+            share: Mutex::default(),
         }
     }
 
@@ -222,7 +242,46 @@ impl Shared {
                 let caller = Caller::new(self.clone(), agent, writes);
                 thread::spawn(move || take_turns(caller, writes));
             }
+            let caller = Caller::new(self.clone(), agent, true);
+            thread::spawn(move || steer(caller));
         }
+    }
+
+    /// Passes the role of the client `hints` to the next host, and returns as soon as the running agents have acknowledged that.
+    pub fn move_role(&self) {
+        self.role_moves.fetch_add(1, SeqCst);
+        let timeline = self.timeline().clone();
+        let running = (0..timeline.members.len()).filter(|agent| timeline.has_run(*agent, Span::since(now())));
+        let running: Vec<usize> = running.collect();
+        let is_steered = |agent: &usize| self.workloads.iter().all(|(_, workload)| workload.is_steered(self, *agent));
+
+        let end = now() + MOVE_LIMIT;
+        while !running.iter().all(is_steered) && now() < end {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Counts an answer with these verdicts, if it was given under faults.
+    fn count(&self, truth: &Truth<'_>, span: Span, verdicts: impl Iterator<Item = Expected> + Clone) {
+        if truth.is_under_faults(span) {
+            *locked(&self.share) += Share::of(verdicts);
+        }
+    }
+
+    /// The share of the judged answers in the whole run.
+    pub fn share(&self) -> Share {
+        *locked(&self.share)
+    }
+
+    /// Calls `work` unless the clients pause or must not use the caller's agent. Returns whether it did.
+    fn unless_paused(&self, caller: &mut Caller, work: impl FnOnce(&mut Caller)) -> bool {
+        self.busy_threads.fetch_add(1, SeqCst);
+        let is_active = !self.is_paused.load(SeqCst) && caller.find_agent();
+        if is_active {
+            work(caller);
+        }
+        self.busy_threads.fetch_sub(1, SeqCst);
+        is_active
     }
 
     /// Waits for the requests that are on their way. Observers stay connected.
@@ -255,16 +314,20 @@ fn take_turns(mut caller: Caller, writes: bool) {
     let shared = caller.shared.clone();
     while let Some((_, workload)) = shared.workloads.choose(&mut caller.random) {
         let sent = caller.sent;
-        shared.busy_threads.fetch_add(1, SeqCst);
-        let is_active = !shared.is_paused.load(SeqCst) && caller.find_agent();
-        match (is_active, writes) {
-            (false, _) => {}
-            (true, false) => workload.read(&mut caller),
-            (true, true) => workload.write(&mut caller),
-        }
-        shared.busy_threads.fetch_sub(1, SeqCst);
+        let is_active = shared
+            .unless_paused(&mut caller, |caller| if writes { workload.write(caller) } else { workload.read(caller) });
         // Many workloads only read or only write. Their turn takes little time.
         let pause = shared.pauses[usize::from(writes)];
         thread::sleep(if is_active && caller.sent == sent { pause / 8 } else { pause });
+    }
+}
+
+fn steer(mut caller: Caller) {
+    let shared = caller.shared.clone();
+    loop {
+        shared.unless_paused(&mut caller, |caller| {
+            shared.workloads.iter().for_each(|(_, workload)| workload.steer(caller))
+        });
+        thread::sleep(STEERING_PAUSE);
     }
 }

@@ -132,7 +132,10 @@ impl Workload for Registrations {
             let may_be_lost = may_be_lost(installation, timeline, at);
             for ((_, id), known) in all.iter_mut().filter(|((agent, _), _)| *agent == at) {
                 let (port, status) = in_catalog.get(id).cloned().unwrap_or_default();
-                let has_status = known.status.is_none_or(|known| known == status) || !known.uncertain.is_empty();
+                // A host that returns has no role until its check has run.
+                let has_lost_role = has_tag_check(id) && status == "critical" && timeline.times(Trouble::Down(at)) > 0;
+                let has_status =
+                    known.status.is_none_or(|known| known == status) || !known.uncertain.is_empty() || has_lost_role;
                 if !(may_be_lost || port == known.acknowledged && has_status || known.uncertain.contains(&port)) {
                     let found = format!("{id} of {} has the port {port:?} and the status {status:?}", node.name);
                     return Err(Oracle::Durability.violated(format!("{found}, against {known:?}")));

@@ -5,6 +5,7 @@ pub mod doctor;
 pub mod health;
 pub mod resources;
 pub mod restarts;
+pub mod truth;
 
 use std::{collections::BTreeSet, fmt};
 

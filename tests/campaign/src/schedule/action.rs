@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 
 use super::{Feature, Schedule};
+use crate::clients::Kind;
 
 /// Faults last until `heal` or `calm`. An operation on the servers first ends the faults of servers and of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -12,11 +13,11 @@ pub enum Action {
     /// End all faults, pause the clients, and consult the oracles
     Calm,
 
-    /// SIGKILL
+    /// SIGKILL, also to an agent that lags, is frozen or is cut off
     Kill,
     /// Start the target if it was killed. Seeds use it for a power loss, after which only some agents return
     PowerOn,
-    /// SIGKILL and start, also with a full disk
+    /// SIGKILL and start, also with a full disk or a narrow link
     Reboot,
     /// SIGTERM to a sidecar, which stays off while a deployment may write its node (needs init-files)
     ShutDown,
@@ -131,6 +132,8 @@ pub enum Action {
     RotateMeshRoot,
     /// The same, and drop the former roots (needs mesh)
     DistrustMeshRoots,
+    /// Pass the role of the client hints to the next host
+    MoveRole,
     /// Write 10,000 keys, and delete them at once
     DeleteTree,
     /// Overwrite 4 MB of keys twenty times (needs frequent-snapshots)
@@ -160,6 +163,7 @@ impl Action {
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
             Self::RotateMeshRoot | Self::DistrustMeshRoots => schedule.has(Feature::Mesh),
             Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
+            Self::MoveRole => schedule.clients.contains(&Kind::Hints),
             Self::Outrun => schedule.has(Feature::SmallDisks),
             _ => true,
         }

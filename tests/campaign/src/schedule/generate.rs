@@ -11,13 +11,15 @@ use rand::{
 };
 
 use super::{Action, Feature, Schedule, Size, Step, Target};
-use crate::clients::{Kind, hints};
+use crate::{clients::Kind, oracles::truth};
 
 /// Number of calm periods, and of steps before each.
 const ROUNDS: usize = 2;
 const STEPS: std::ops::RangeInclusive<usize> = 3..=7;
 /// Number of different actions in a schedule.
 const ACTIONS: usize = 7;
+/// The probability that a kill follows a step.
+const STACKING: f64 = 0.25;
 /// Time for the clients to revoke some rights, and to try them at every agent.
 const REVOKING: Duration = Duration::from_secs(3);
 /// Schedules with the files of `lictor init` have some of these in addition.
@@ -38,7 +40,8 @@ const LIFECYCLE: [Action; 11] = [
 impl Schedule {
     pub fn generate(seed: u64) -> Self {
         let random = &mut SmallRng::seed_from_u64(seed);
-        let mut datacenters = vec![Size { servers: pick(random, &[1, 3, 3, 3, 3, 5]), sidecars: 2 }];
+        let mut datacenters =
+            vec![Size { servers: pick(random, &[1, 3, 3, 3, 3, 5]), sidecars: pick(random, &[3, 3, 4]) }];
         for _ in 0..pick(random, &[0, 0, 0, 1, 1, 2]) {
             datacenters.push(Size { servers: pick(random, &[1, 1, 1, 3]), sidecars: 1 });
         }
@@ -46,6 +49,7 @@ impl Schedule {
         let features = features.filter(|feature| random.random_bool(probability(*feature))).collect();
         let clients = Kind::value_variants().iter().copied().filter(|_| random.random_bool(0.7)).collect();
         let mut schedule = Self { seed, datacenters, features, clients, steps: Vec::new() };
+        schedule.clients.insert(Kind::Hints);
         if seed.is_multiple_of(2) {
             schedule.features.insert(Feature::InitFiles);
             schedule.features.remove(&Feature::LaxSidecar);
@@ -61,7 +65,7 @@ impl Schedule {
         // A power loss has a round of its own.
         let loses_power = actions.contains(&Action::PowerOn);
         actions.retain(|action| *action != Action::PowerOn);
-        // These actions belong to features that few schedules have.
+        // These actions belong to features that few schedules have, or matter beside any fault.
         let rare = [
             Action::Upgrade,
             Action::RollBack,
@@ -69,6 +73,7 @@ impl Schedule {
             Action::JumpClock,
             Action::RotateMeshRoot,
             Action::Outrun,
+            Action::MoveRole,
         ];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
         if schedule.has(Feature::InitFiles) {
@@ -81,9 +86,10 @@ impl Schedule {
         for _ in 0..ROUNDS {
             for _ in 0..random.random_range(STEPS) {
                 let action = pick(random, &actions);
-                schedule.steps.push(step(random, action, schedule.datacenters.len()));
+                let step = step(random, action, schedule.datacenters.len());
+                schedule.add_step(random, step);
                 if action.is_fault() && random.random_bool(0.3) {
-                    schedule.steps.push(step(random, Action::Heal, 1));
+                    schedule.steps.push(self::step(random, Action::Heal, 1));
                 }
             }
             schedule.steps.push(Step::of(Action::Calm));
@@ -95,6 +101,17 @@ impl Schedule {
             schedule.add_return_of_old_data(random);
         }
         schedule
+    }
+
+    /// Adds the step, and sometimes a kill on top of it: after its pause, or within milliseconds.
+    fn add_step(&mut self, random: &mut SmallRng, step: Step) {
+        if !random.random_bool(STACKING) {
+            return self.steps.push(step);
+        }
+        let first_pause = if random.random() { step.pause } else { Duration::from_millis(random.random_range(0..20)) };
+        let target = if random.random_bool(0.7) { step.target } else { Target::Servers };
+        let kill = Step { action: Action::Kill, target, pause: pause(random, true), ..step };
+        self.steps.extend([Step { pause: first_pause, ..step }, kill]);
     }
 
     /// Adds a round in which a server and a sidecar's disk miss revocations, and only they return. A restore follows.
@@ -117,21 +134,22 @@ impl Schedule {
         self.steps.push(Step::of(Action::Calm));
     }
 
-    /// Adds a round in which all agents of a datacenter die in any order, and any subset returns long before the rest.
+    /// Adds a round in which all agents of a datacenter die or stop in any order, and any subset returns long before the rest.
     fn add_power_loss(&mut self, random: &mut SmallRng) {
         let datacenter = random.random_range(0..self.datacenters.len());
         // Without servers, it takes two hosts to miss a third one.
-        self.datacenters[datacenter].sidecars = 3;
-        self.clients.insert(Kind::Hints);
+        self.datacenters[datacenter].sidecars = self.datacenters[datacenter].sidecars.max(3);
 
         let Size { servers, sidecars } = self.datacenters[datacenter];
         let mut agents: Vec<_> = (0..servers).map(Target::Server).chain((0..sidecars).map(Target::Sidecar)).collect();
+        let may_leave = Action::ShutDown.fits(self);
         let mut add = |action, target, pause| self.steps.push(Step { action, datacenter, target, pause });
-        add(Action::Heal, Target::Agents, hints::STORING + Duration::from_secs(5));
+        add(Action::Heal, Target::Agents, truth::STORING + Duration::from_secs(5));
 
         agents.shuffle(random);
         for target in &agents {
-            add(Action::Kill, *target, pause(random, true));
+            let may_leave = may_leave && matches!(target, Target::Sidecar(_)) && random.random();
+            add(if may_leave { Action::ShutDown } else { Action::Kill }, *target, pause(random, true));
         }
         // Earlier rounds may have added agents.
         add(Action::Kill, Target::Agents, Duration::ZERO);
@@ -142,7 +160,7 @@ impl Schedule {
         for target in agents {
             add(Action::PowerOn, target, pause(random, false));
         }
-        add(Action::PowerOn, last, hints::LEADER_DETECTION + Duration::from_secs(4));
+        add(Action::PowerOn, last, truth::LEADER_DETECTION + Duration::from_secs(4));
 
         add(Action::Heal, Target::Agents, pause(random, true));
         self.steps.push(Step::of(Action::Calm));

@@ -13,7 +13,7 @@ use crate::{
     limits::MAX_BACKLOG,
     member::{DepartureFacts, MemberStatus, Record, RecordError, check_tags},
     table::Merge,
-    tags::{CLUSTER, FAILURES},
+    tags::{CLUSTER, REPORTS},
     user_event::{EventError, UserEvent},
 };
 
@@ -103,21 +103,21 @@ impl Protocol {
         }
     }
 
-    /// Replaces this node's tags, except those of its cluster and its failures, and announces them.
+    /// Replaces this node's tags, except those of its cluster and its reports, and announces them.
     pub fn set_tags(&mut self, now: Duration, mut tags: BTreeMap<String, String>) -> Result<(), RecordError> {
-        for kept in [CLUSTER, FAILURES] {
+        for kept in REPORTS.into_iter().chain([CLUSTER]) {
             tags.extend(self.own().tags.get(kept).map(|value| (kept.to_owned(), value.clone())));
         }
         self.announce_tags(now, tags)
     }
 
-    /// Sets the tag [`FAILURES`], or removes it if `report` is empty.
-    pub fn report_failures(&mut self, now: Duration, report: String) -> Result<(), RecordError> {
+    /// Sets one of the [`REPORTS`], or removes it if `report` is empty.
+    pub fn report(&mut self, now: Duration, tag: &str, report: String) -> Result<(), RecordError> {
         let mut tags = self.own().tags.clone();
         if report.is_empty() {
-            tags.remove(FAILURES);
+            tags.remove(tag);
         } else {
-            tags.insert(FAILURES.to_owned(), report);
+            tags.insert(tag.to_owned(), report);
         }
         self.announce_tags(now, tags)
     }

@@ -115,6 +115,7 @@ impl LocalTable {
                 let same = proof::same_definition(&local.row, check) && group_of(&local.row) == group_of(check);
                 if same && !local.status_is_known {
                     local.continue_from(check);
+                    local.forget_role();
                     local.status_is_known = self.adopted;
                 }
                 continue;
@@ -126,7 +127,7 @@ impl LocalTable {
             let ours = check.origin == Origin::Agent && &*check.id != SERF_HEALTH && !lost_container;
             let forgotten = self.is_whole
                 || self.restored.contains(&group)
-                || self.forgotten.contains(&RowKey::check(key))
+                || self.forgotten.contains(&RowKey::check(key.clone()))
                 || self.forgotten.contains(&RowKey::service(group));
             if ours && has_service && !forgotten {
                 // A status that may be outdated is replaced by the registry's at adoption.
@@ -138,6 +139,9 @@ impl LocalTable {
                         "it has no proof that it was registered here",
                         now,
                     ),
+                }
+                if let Some(adopted) = self.checks.get_mut(&key) {
+                    adopted.forget_role();
                 }
             }
         }

@@ -2,8 +2,8 @@
 //!
 //! Checks keep their status only through a restart in place. After any other end of the process, the host's programs may be
 //! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts
-//! immediately. One success is enough for a check that was not critical, and a tag stays as the registry has it until a threshold is
-//! reached. Neither holds after a reboot. The check of a proxy in this process keeps its status, because that proxy starts with the agent.
+//! immediately. One success is enough for a check that was not critical, and a tag stays as the registry has it until a result
+//! decides. Neither holds after a reboot. The check of a proxy in this process keeps its status, because that proxy starts with the agent.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -186,7 +186,11 @@ impl LocalTable {
             }
             check.forget_result();
             check.runs_immediately = check.definition().is_some_and(|definition| !definition.interval.is_zero());
-        } else if let Some(end) = ttl_end.and_then(|end| now.instant_of(end)) {
+            return;
+        }
+
+        check.forget_role();
+        if let Some(end) = ttl_end.and_then(|end| now.instant_of(end)) {
             // Setting the clock back adds no more than one period.
             check.ttl_ends = check.ttl_ends.map(|new_period| new_period.min(end));
         }

@@ -211,6 +211,13 @@ impl LocalCheck {
         self.has_result = false;
     }
 
+    /// The role may have moved while no agent was running. Until the next result, this agent neither claims nor withdraws it.
+    fn forget_role(&mut self) {
+        if self.row.tag.is_some() && self.row.result() == Some(Status::Passing) {
+            self.forget_result();
+        }
+    }
+
     fn set(&mut self, status: Status, output: SmolStr) {
         let row = Arc::make_mut(&mut self.row);
         row.set_result(status);

@@ -111,3 +111,21 @@ async fn the_tag_outlives_a_crash_but_no_reboot() {
         assert_eq!((tags(&registry.reader.base()), registry.index() > index), (expected.into(), has_rebooted));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_a_crash_the_agent_claims_a_role_only_with_a_new_result() {
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
+    let (agent, tasks) = process(&registry, data_dir.path());
+    agent.adopted().await;
+    register(&agent, &db(json!({"TTL": "1h"}))).await;
+    report(&agent, Status::Passing).await;
+    sleep(Duration::from_secs(10)).await;
+    kill(&tasks);
+
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!((agent.own_roles()[0].1.result, tags(&registry.reader.base())), (None, "sql primary".into()));
+    report(&agent, Status::Passing).await;
+    assert_eq!(agent.own_roles()[0].1.result, Some(Status::Passing));
+}

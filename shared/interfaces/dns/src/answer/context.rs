@@ -65,7 +65,11 @@ impl<R: Rng> QueryContext<R> {
     }
 
     pub fn sees_node(&self, node: &Node) -> bool {
-        self.rights.as_ref().is_none_or(|rights| rights.allow(Resource::Node, Level::Read, &node.name))
+        self.may_read_node(&node.name)
+    }
+
+    pub fn may_read_node(&self, name: &str) -> bool {
+        self.rights.as_ref().is_none_or(|rights| rights.allow(Resource::Node, Level::Read, name))
     }
 
     /// Shuffles the instances. If `first` is set, that instance comes first.

@@ -4,7 +4,10 @@ use std::net::IpAddr;
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
 use lictor_reads::LookupSubject;
-use lictor_registry::{model::Index, state::Topic};
+use lictor_registry::{
+    model::{Index, Key},
+    state::Topic,
+};
 use rand::Rng;
 
 use super::{AnswerSource, DnsAnswer, Search};
@@ -16,6 +19,9 @@ impl<R: Rng> Search<'_, R> {
         let Some(node) = awaited.as_ref().or(self.state.node(name)).filter(|node| self.context.sees_node(node)) else {
             // The view is still empty, so it is unknown whether the name exists.
             if self.state.index() == Index(0) {
+                return DnsAnswer::with(ResponseCode::ServFail);
+            }
+            if self.state.is_uncertain(&Topic::Node(Key::new(name))) && self.context.may_read_node(name) {
                 return DnsAnswer::with(ResponseCode::ServFail);
             }
             if !self.context.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {

@@ -93,6 +93,7 @@ impl<R: Rng> Search<'_, R> {
     fn without_instances(&self, question: &Question<'_>, known: &Known) -> DnsAnswer {
         let has_all_services = || self.state.index() > Index(0) && self.state.covers(&Topic::Services);
         match (&question.target, question.tags.first()) {
+            _ if known.is_role_uncertain => DnsAnswer::with(ResponseCode::ServFail),
             _ if question.wants_proxies => self.no_such_name(),
             (Target::Query(name), _) => self.without_records(self.is_above_query(name)),
             (Target::Service(_), Some(tag)) => self.without_records(has_longer_tag(known, tag)),

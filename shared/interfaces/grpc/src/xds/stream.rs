@@ -122,7 +122,9 @@ impl<V: Variant> Session<V> {
             let awaits_whole =
                 watched.whole.is_some() && state.is_partial() && self.reads.backend.contact().known_leader;
             let fault = self.reads.check_view(&state, Mode::Recent).err();
-            let may_miss_names = |session: &Self| session.reads.may_miss_names(Some(&session.authorization.rights));
+            let may_miss_names = |session: &Self| {
+                session.reads.may_miss_names(Some(&session.authorization.rights)) || state.has_uncertain_names()
+            };
             // These end without a change of the view. A leader may come or go during the update.
             let mut must_poll =
                 awaits_whole || fault.is_some_and(|own| own != ViewFault::Unfilled) || may_miss_names(&self);

@@ -8,6 +8,7 @@ use std::{
 use lictor_acl::{Level, Resource};
 use lictor_consul_json::rows::{NodeRow, NodeServiceListRow, NodeServicesRow, ServiceOnNodeRow, ServiceRow};
 use lictor_filter::schema;
+use lictor_reads::{Unknown, Unresolved};
 use lictor_registry::{
     command::Command,
     model::{Key, Node, Service},
@@ -150,7 +151,14 @@ async fn of_node(
     let name = request.required_parameter("Missing node name")?;
     let question = Read::about(Topic::Node(Key::new(name)), &schema::NODE_SERVICE);
 
-    read(context, request, question, |state, rows| encode(state, rows, name)).await
+    read(context, request, question, |state, rows| {
+        let is_uncertain = state.node(name).is_none() && state.is_uncertain(&Topic::Node(Key::new(name)));
+        if is_uncertain && rows.rights().allow(Resource::Node, Level::Read, name) {
+            return Answer::from(Failure::from(Unresolved::Unknown(Unknown::Incomplete(Box::default()))));
+        }
+        encode(state, rows, name).into()
+    })
+    .await
 }
 
 /// The node with this name, if the caller may see it.

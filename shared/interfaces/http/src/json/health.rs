@@ -42,7 +42,7 @@ impl Condition {
     pub fn with_hint(self, hint: Option<Hint>) -> Self {
         match hint {
             Some(Hint::HostGone | Hint::Reported) => self.max(Self::Doubted),
-            Some(Hint::Reachable) | None => self,
+            Some(Hint::Reachable | Hint::Role) | None => self,
         }
     }
 

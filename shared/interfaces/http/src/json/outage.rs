@@ -51,7 +51,7 @@ pub struct HintRow {
     pub service: String,
     #[serde(rename = "ServiceID")]
     pub service_id: String,
-    /// `host-gone`, `reported` or `reachable`.
+    /// `host-gone`, `reported`, `reachable` or `role`.
     kind: String,
     /// The kind in words.
     pub reason: String,
@@ -101,7 +101,10 @@ impl OutageRow {
             for instance in of_service() {
                 let of_checks = Condition::of_checks(instance.checks.iter());
                 let mut hint = instance.hint;
-                if hint.is_none() && is_missing(&instance.node) && of_checks < Condition::Doubted {
+                if matches!(hint, None | Some(Hint::Role))
+                    && is_missing(&instance.node)
+                    && of_checks < Condition::Doubted
+                {
                     hint = Some(Hint::HostGone);
                 }
                 let condition = of_checks.with_hint(hint);
@@ -175,6 +178,7 @@ impl HintRow {
             Hint::HostGone => ("host-gone", "host is gone"),
             Hint::Reported => ("reported", "failed on its host"),
             Hint::Reachable => ("reachable", "host is reachable"),
+            Hint::Role => ("role", "has other roles on its host"),
         };
         Self {
             node: node.name.to_string(),

@@ -305,6 +305,10 @@ fn hint_reason(instance: &Instance, standing: Standing) -> Option<Reason> {
             let summary = "The servers have its host as failed, but this agent still reaches it (gossip)";
             return Some(reason("reachable", summary, ""));
         }
+        Hint::Role => {
+            let summary = "Its roles are those that its host reports, which the servers have not confirmed (gossip)";
+            return Some(reason("hint", summary, ""));
+        }
     };
     let exception = if standing.is_served() { ". It is served because no other instance would remain" } else { "" };
     Some(reason("hint", format!("{fact}, which the servers have not confirmed (gossip){exception}"), remedy))

@@ -82,13 +82,16 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use uuid::Uuid;
 
-pub(crate) use self::hints::Marks;
+pub(crate) use self::hints::{Marks, UncertainNames};
 pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
     drains::LastInstances,
-    hints::{Endpoint, Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest},
+    hints::{
+        Endpoint, Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest, NameDigest, RoleDigest, RoleHint,
+        UnlistedNames,
+    },
     hosts::{HostError, check_host_name},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
@@ -180,6 +183,8 @@ lictor_sys::thread_safe! {
         use_marks: Option<Arc<UseMarks>>,
         /// Whether a partial state is used without servers.
         is_alone: bool,
+        /// Only in the visible state of a view, and usually `None`.
+        uncertain: Option<Arc<UncertainNames>>,
         /// See [`State::replacements`].
         pub(crate) replacements: u64,
     }

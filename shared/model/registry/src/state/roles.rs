@@ -20,7 +20,7 @@ impl Instance {
         let is_doubted = match self.hint {
             Some(Hint::HostGone | Hint::Reported) => true,
             Some(Hint::Reachable) => false,
-            None => is_lost(&self.node),
+            Some(Hint::Role) | None => is_lost(&self.node),
         };
         self.status() != Status::Critical && !is_doubted
     }

@@ -55,7 +55,9 @@ use crate::{
     command::Command,
     lineage::Position,
     model::Index,
-    state::{ChangedTopics, HintCounts, Hints, Marks, State, StateWithKeys, Topic, UseMarks, for_each_woken},
+    state::{
+        ChangedTopics, HintCounts, Hints, Marks, State, StateWithKeys, Topic, UncertainNames, UseMarks, for_each_woken,
+    },
 };
 
 /// Creates an empty view.
@@ -103,6 +105,7 @@ struct Layers {
     /// The topics that these commands change in the visible state.
     pending_touched: ChangedTopics,
     marks: Marks,
+    uncertain: UncertainNames,
 }
 
 impl Layers {
@@ -215,7 +218,7 @@ impl Shared {
 
         let mut layers = self.layers.lock();
         let index = state.index();
-        let base = &layers.base;
+        let base = layers.base.clone();
         let has_diverged = matches!(update, Update::Reset { has_diverged: true });
         if index < base.index() && !has_diverged {
             return;
@@ -224,6 +227,8 @@ impl Shared {
         let is_from_server = index > base.index() || matches!(update, Update::Reset { .. });
         let is_restored = base.index() > Index(0) && state.restored() != base.restored();
         state.replacements = base.replacements + u64::from(has_diverged || is_restored);
+        let touched = if let Update::ChangedTopics(touched) = update { Some(*touched) } else { None };
+        layers.uncertain.follow(&base, &state, touched);
         match update {
             // The first state may have keys that no change has named.
             Update::ChangedTopics(touched) if base.index() > Index(0) => layers.key_log.record(index, touched),
@@ -264,7 +269,7 @@ impl Shared {
             layers.marks.follow(&layers.base);
         }
 
-        let has_base_rows = !has_pending && layers.marks.is_empty();
+        let has_base_rows = !has_pending && layers.marks.is_empty() && layers.uncertain.is_empty();
         if has_base_rows && !previous.has_floors() && matches!(update, Update::ChangedTopics(_) | Update::Whole) {
             self.visible_with_keys.store(layers.base_with_keys.clone());
             self.visible.store(layers.base.clone());
@@ -283,6 +288,7 @@ impl Shared {
         let mut touched = layers.apply_pending(&mut state);
         layers.marks.follow(&state);
         layers.marks.show_in(&mut state);
+        layers.uncertain.show_in(&mut state);
         match update {
             Update::ChangedTopics(changed) | Update::Hints(changed) => {
                 touched.extend(changed.iter().cloned());
@@ -384,9 +390,18 @@ impl Reader {
     /// Replaces the hints of gossip. They also apply to later states. A change takes a pass over the keys of all instances.
     pub fn set_hints(&self, hints: Hints) {
         let mut layers = self.shared.layers.lock();
-        let touched = layers.marks.set_hints(hints, &self.load());
+        let mut touched = layers.uncertain.set_unlisted(&hints.unlisted, &self.load());
+        touched.extend(layers.marks.set_hints(hints, &self.load()));
         if !touched.is_empty() {
             self.shared.refresh_visible(&mut layers, &Update::Hints(&touched));
+        }
+    }
+
+    /// Lets the view deny the names that only its former cluster had ([`State::awaits_former_names_since`]).
+    pub fn forget_former_cluster(&self) {
+        let mut layers = self.shared.layers.lock();
+        if layers.uncertain.forget_former_cluster() {
+            self.shared.refresh_visible(&mut layers, &Update::Reset { has_diverged: false });
         }
     }
 

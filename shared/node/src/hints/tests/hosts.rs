@@ -16,24 +16,24 @@ use crate::hints::{
 
 const RECOVERY: Phase = Phase::Recovery(Index(1));
 
-/// `+` is alive, `!` reports a failure, `r` has restarted, `f` has failed, `l` has left, and the pool lacks `m`.
+/// `+` is alive, `!` reports a failure, `r` has restarted, `f` has failed, `F` after a report, `l` has left, and the pool lacks `m`.
 fn member((number, letter): (usize, char)) -> Option<Member> {
     let status = match letter {
         'm' => return None,
-        'f' => MemberStatus::Failed,
+        'f' | 'F' => MemberStatus::Failed,
         'l' => MemberStatus::Left,
         _ => MemberStatus::Alive,
     };
     Some(Member {
         name: format!("Host-{number}"),
         address: ([10, 0, 0, 1], 8301).into(),
-        tags: (letter == '!').then(|| (tags::FAILURES.into(), "00000001".into())).into_iter().collect(),
+        tags: "!F".contains(letter).then(|| (tags::FAILURES.into(), "00000001".into())).into_iter().collect(),
         status,
         incarnation: u64::from(letter == 'r'),
     })
 }
 
-/// Each step has its second, the members, and their conditions: `-` is gone, and `?` is left to the servers.
+/// Each step has its second, the members, and their conditions: `-` is gone, `s` has only its last report, and `?` is left to the servers.
 fn check_with(verdicts: Verdicts, steps: &[(u64, Phase, &str, &str)]) {
     let start = Instant::now();
     let mut hosts = Hosts::new(Key::new("host-0"));
@@ -47,6 +47,7 @@ fn check_with(verdicts: Verdicts, steps: &[(u64, Phase, &str, &str)]) {
         let letters = names.iter().map(|name| match hints.get(name).map(|hint| &hint.condition) {
             Some(HostCondition::Alive(failed)) if failed.is_empty() => '+',
             Some(HostCondition::Alive(_)) => '!',
+            Some(HostCondition::Silent(_)) => 's',
             Some(HostCondition::Gone) => '-',
             None => '?',
         });
@@ -120,4 +121,10 @@ fn a_change_of_the_cluster_revives_no_host() {
 fn in_a_recovery_the_servers_judge_new_failures_and_those_that_a_minority_saw() {
     check(&[(0, Outage, "+f+m", "+-+?"), (1, RECOVERY, "+ffm", "+-+?"), (40, RECOVERY, "+ffm", "+-??")]);
     check(&[(0, Outage, "+ff", "+--"), (1, RECOVERY, "+rf", "+??"), (2, RECOVERY, "+rf", "++?")]);
+}
+
+#[test]
+fn a_report_outlasts_a_verdict_that_does_not_count() {
+    check(&[(0, Outage, "+!+", "+!+"), (1, RECOVERY, "+F+", "+!+"), (5, RECOVERY, "+F+", "+s+")]);
+    check_with(Verdicts::OnlyAlive, &[(0, Outage, "+Ff", "+s?")]);
 }

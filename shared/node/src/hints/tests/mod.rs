@@ -2,9 +2,12 @@
 
 mod hosts;
 mod model;
+mod names;
 mod report;
+mod roles;
 
 use lictor_base::time::Time;
+use lictor_gossip::{Member, MemberStatus};
 use lictor_registry::{
     command::{Command, Registration},
     model::{Check, Index, Node, Origin, SERF_HEALTH, Service, Status},
@@ -13,6 +16,16 @@ use lictor_registry::{
 
 fn web(id: &str, port: u16) -> Service {
     Service { id: id.into(), name: "web".into(), port, origin: Origin::Agent, ..Service::default() }
+}
+
+fn host() -> Node {
+    Node { name: "host".into(), address: "10.0.0.1".into(), ..Node::default() }
+}
+
+/// A member with one tag, unless its value is empty.
+fn reporting(name: &str, status: MemberStatus, tag: &str, value: String) -> Member {
+    let tags = (!value.is_empty()).then(|| (tag.to_owned(), value)).into_iter().collect();
+    Member { name: name.into(), address: ([10, 0, 0, 1], 8301).into(), tags, status, incarnation: 0 }
 }
 
 fn apply(state: &mut StateWithKeys, command: &Command) {

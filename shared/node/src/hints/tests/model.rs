@@ -65,7 +65,11 @@ impl Process {
         let (report, hosts) =
             self.exchange.get_or_insert_with(|| (Report::new(host.node.clone()), Hosts::new(host.node.name.key())));
         let present = Present { members, recorded: &copy.agent_addresses(), phase, verdicts: Verdicts::All };
-        self.reader.set_hints(Hints { hosts: hosts.update(&present, now), outage_end: phase.outage_end() });
+        self.reader.set_hints(Hints {
+            hosts: hosts.update(&present, now),
+            outage_end: phase.outage_end(),
+            ..Hints::default()
+        });
         report.update(&host.own, &copy, phase)
     }
 }

@@ -12,7 +12,7 @@ use super::*;
 use crate::hints::{
     outages::Phase,
     report::Report,
-    tag::{self, MAX_DIGESTS},
+    tag::{self, Digest},
 };
 
 fn node() -> Node {
@@ -43,7 +43,7 @@ fn own(healthy: &str, failing: &str) -> OwnHealth {
 
 /// The IDs of the rows that a reader of this tag leaves out.
 fn left_out(tag: &str, rows: &[Arc<Service>]) -> String {
-    let digests = tag::read(tag);
+    let digests = tag::read::<InstanceDigest>(tag);
     let is_named = |row: &&Arc<Service>| InstanceDigest::all_of(&node(), row).iter().any(|own| digests.contains(own));
     rows.iter().filter(is_named).map(|row| row.id.as_str()).collect::<Vec<_>>().join(" ")
 }
@@ -160,6 +160,9 @@ fn a_report_is_bounded_and_begins_with_the_served_instances() {
     let served = &failing[999..];
     let own = OwnHealth { failing: failing.clone(), ..own("", "") };
     let tag = Report::new(node()).update(&own, &copy_with(served), Phase::Outage);
-    assert_eq!((tag::read(&tag).len(), left_out(&tag, served)), (MAX_DIGESTS, "web-999".into()));
+    assert_eq!(
+        (tag::read::<InstanceDigest>(&tag).len(), left_out(&tag, served)),
+        (InstanceDigest::MOST, "web-999".into())
+    );
     assert!(tag.len() <= 3500, "a member has 4096 bytes for all its tags: {}", tag.len());
 }

@@ -19,6 +19,8 @@ type InstanceKey = (Key, Key, Key);
 pub struct HintCounts {
     pub doubted: usize,
     pub reachable: usize,
+    /// Those whose only hint is [`Hint::Role`].
+    pub other_roles: usize,
 }
 
 impl HintCounts {
@@ -26,6 +28,7 @@ impl HintCounts {
         match hint {
             Hint::HostGone | Hint::Reported => &mut self.doubted,
             Hint::Reachable => &mut self.reachable,
+            Hint::Role => &mut self.other_roles,
         }
     }
 }
@@ -60,38 +63,41 @@ impl Marks {
         if hints == self.hints {
             return ChangedTopics::default();
         }
-        if self.hints.hosts.is_empty() {
+        if !self.hints.concerns_hosts() {
             self.plain = visible.instances.clone();
             self.marked = visible.instances.clone();
         }
 
         let former = std::mem::replace(&mut self.hints, hints);
         let is_changed = |node: &&Key| {
-            former.outage_end != self.hints.outage_end || former.hosts.get(*node) != self.hints.hosts.get(*node)
+            former.outage_end != self.hints.outage_end
+                || former.caught_up != self.hints.caught_up
+                || former.hosts.get(*node) != self.hints.hosts.get(*node)
+                || former.roles.get(*node) != self.hints.roles.get(*node)
         };
-        let nodes: HashSet<Key> =
-            former.hosts.keys().chain(self.hints.hosts.keys()).filter(is_changed).cloned().collect();
+        let nodes = [&former, &self.hints].into_iter().flat_map(|hints| hints.hosts.keys().chain(hints.roles.keys()));
+        let nodes: HashSet<Key> = nodes.filter(is_changed).cloned().collect();
 
         // A partial state has no index by node.
         let mut touched = ChangedTopics::default();
         for (key, plain) in self.plain.clone().iter().filter(|((_, node, _), _)| nodes.contains(node)) {
             let instance = self.mark(plain);
-            if self.marked.get(key).is_some_and(|shown| shown.hint != instance.hint) {
+            if self.marked.get(key).is_some_and(|shown| *shown != instance) {
                 touched.insert(Topic::Service(key.0.clone()));
                 touched.extend(instance.service.proxied().map(Topic::Proxies));
                 self.put(key, Some(instance));
             }
         }
 
-        if self.hints.hosts.is_empty() {
-            *self = Self::default();
+        if !self.hints.concerns_hosts() {
+            *self = Self { hints: std::mem::take(&mut self.hints), ..Self::default() };
         }
         touched
     }
 
     /// Marks the instances in which the next state differs from the last one.
     pub fn follow(&mut self, state: &State) {
-        if self.hints.hosts.is_empty() {
+        if !self.hints.concerns_hosts() {
             return;
         }
         let former = std::mem::replace(&mut self.plain, state.instances.clone());

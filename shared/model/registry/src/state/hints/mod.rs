@@ -5,15 +5,18 @@
 //! would remain. That holds for each answer, whatever its tags, filter or token.
 //!
 //! Without a leader, a mark depends only on the rows of the instance and on the present condition of its host. The pool then decides
-//! in place of `serfHealth`, in both directions. [`Hint::Reachable`] is the only hint that changes a status: that of the instance's
-//! copy of `serfHealth`.
+//! in place of `serfHealth`, in both directions. [`Hint::Reachable`] changes a status: that of the instance's copy of `serfHealth`.
+//! A host also decides about the `roles` of its instances, which change their copies of the tags. That can empty an answer.
 //!
 //! `marks` keeps the marks up to date, `digests` names instances in gossip, and `lictor_node::hints` collects the facts.
+//! `uncertain` has the names that the view must not deny.
 
 mod digests;
 mod marks;
+mod roles;
 #[cfg(test)]
 mod tests;
+mod uncertain;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -21,13 +24,15 @@ use std::{
     sync::Arc,
 };
 
-pub(crate) use self::marks::Marks;
 pub use self::{
-    digests::{Endpoint, InstanceDigest},
+    digests::{Endpoint, InstanceDigest, NameDigest, RoleDigest},
     marks::HintCounts,
+    roles::RoleHint,
+    uncertain::UnlistedNames,
 };
+pub(crate) use self::{marks::Marks, uncertain::UncertainNames};
 use super::{Instance, State};
-use crate::model::{Check, Index, Key, Node, SERF_HEALTH, Status};
+use crate::model::{Check, Index, Key, Node, Origin, SERF_HEALTH, Status};
 
 /// The output of a suspended `serfHealth`.
 const REACHABLE_OUTPUT: &str = "The servers have lost this agent, but the answering agent still reaches it";
@@ -41,6 +46,8 @@ pub enum Hint {
     Reported,
     /// The servers have marked its host as failed, but the host is alive.
     Reachable,
+    /// It has other roles than its rows say. An instance with another hint may have that, too.
+    Role,
 }
 
 /// What the gossip pool knows about a host.
@@ -55,6 +62,8 @@ pub struct HostHint {
 pub enum HostCondition {
     /// It is alive, and reports these instances as failed.
     Alive(BTreeSet<InstanceDigest>),
+    /// Only the servers can tell whether it is alive. Its last report had these instances.
+    Silent(BTreeSet<InstanceDigest>),
     Gone,
 }
 
@@ -65,6 +74,12 @@ pub struct Hints {
     pub hosts: HashMap<Key, HostHint>,
     /// The index of the view when a leader was found again. A later verdict about a host ends [`Hint::HostGone`].
     pub outage_end: Option<Index>,
+    /// The index of the view once it had everything from before the outage. A later write of a host ends [`Hint::HostGone`]
+    /// for that instance.
+    pub caught_up: Option<Index>,
+    /// By node name. The rows alone decide about the roles on other hosts, unless they are gone.
+    pub roles: HashMap<Key, RoleHint>,
+    pub unlisted: UnlistedNames,
 }
 
 impl Hints {
@@ -78,26 +93,62 @@ impl Hints {
         }
     }
 
+    /// Whether an instance can have a mark.
+    fn concerns_hosts(&self) -> bool {
+        !self.hosts.is_empty() || !self.roles.is_empty()
+    }
+
     /// The instance with its mark, if it gets one.
     fn mark(&self, instance: &Instance) -> Option<Instance> {
-        let condition = self.condition_of(&instance.node)?;
         // A node without this check is no member, even if a member has its name.
         let liveness = instance.checks.iter().find(|check| check.is_liveness())?;
+        let hint = self.of_health(instance, liveness);
+        let with_roles = match hint {
+            Some(Hint::HostGone) => RoleHint::default().apply(instance),
+            _ => self.roles.get(&instance.node.name.key()).and_then(|roles| roles.apply(instance)),
+        };
+        if hint.is_none() && with_roles.is_none() {
+            return None;
+        }
+
+        let marked = Instance { hint: hint.or(Some(Hint::Role)), ..with_roles.unwrap_or_else(|| instance.clone()) };
+        Some(if hint == Some(Hint::Reachable) { as_reachable(marked) } else { marked })
+    }
+
+    fn of_health(&self, instance: &Instance, liveness: &Check) -> Option<Hint> {
+        let condition = self.condition_of(&instance.node)?;
         if instance.checks.iter().any(|check| check.status == Status::Critical && !check.is_liveness()) {
             return None;
         }
 
         let is_lost = liveness.status == Status::Critical;
-        match condition.failure_of(instance) {
-            Some(Hint::HostGone) if is_lost || self.has_newer_verdict(&instance.node, liveness) => None,
-            Some(hint) => Some(Instance { hint: Some(hint), ..instance.clone() }),
-            None => is_lost.then(|| as_reachable(instance)),
+        match condition {
+            HostCondition::Gone => {
+                let is_overruled = self.has_newer_verdict(&instance.node, liveness) || self.has_newer_write(instance);
+                (!is_lost && !is_overruled).then_some(Hint::HostGone)
+            }
+            HostCondition::Alive(failed) | HostCondition::Silent(failed) if is_among(instance, failed) => {
+                Some(Hint::Reported)
+            }
+            HostCondition::Alive(_) => is_lost.then_some(Hint::Reachable),
+            HostCondition::Silent(_) => None,
         }
     }
 
     fn condition_of(&self, node: &Node) -> Option<&HostCondition> {
         let host = self.hosts.get(&node.name.key())?;
-        Some(if node.address.parse() == Ok(host.address) { &host.condition } else { &HostCondition::Gone })
+        match &host.condition {
+            condition if node.address.parse() == Ok(host.address) => Some(condition),
+            HostCondition::Silent(_) => None,
+            HostCondition::Alive(_) | HostCondition::Gone => Some(&HostCondition::Gone),
+        }
+    }
+
+    /// Whether the instance's own agent has reached the servers since the outage.
+    fn has_newer_write(&self, instance: &Instance) -> bool {
+        let is_newer = |origin, index| origin != Origin::Catalog && self.caught_up.is_some_and(|end| index > end);
+        is_newer(instance.service.origin, instance.service.modify_index)
+            || instance.checks.iter().any(|check| is_newer(check.origin, check.modify_index))
     }
 
     /// Whether the view has got a verdict about the host since the outage. The rows of its instances prove nothing: a result from
@@ -107,18 +158,9 @@ impl Hints {
     }
 }
 
-impl HostCondition {
-    /// The hint against an instance of this host.
-    fn failure_of(&self, instance: &Instance) -> Option<Hint> {
-        match self {
-            Self::Gone => Some(Hint::HostGone),
-            Self::Alive(failed) if failed.is_empty() => None,
-            Self::Alive(failed) => {
-                let names = InstanceDigest::all_of(&instance.node, &instance.service);
-                names.iter().any(|digest| failed.contains(digest)).then_some(Hint::Reported)
-            }
-        }
-    }
+fn is_among(instance: &Instance, failed: &BTreeSet<InstanceDigest>) -> bool {
+    !failed.is_empty()
+        && InstanceDigest::all_of(&instance.node, &instance.service).iter().any(|digest| failed.contains(digest))
 }
 
 impl State {
@@ -138,10 +180,10 @@ impl State {
     }
 }
 
-fn as_reachable(instance: &Instance) -> Instance {
+fn as_reachable(instance: Instance) -> Instance {
     let mut checks = instance.checks.to_vec();
     for check in checks.iter_mut().filter(|check| check.is_liveness()) {
         *check = Arc::new(Check { status: Status::Passing, output: REACHABLE_OUTPUT.into(), ..Check::clone(check) });
     }
-    Instance { checks: checks.into(), hint: Some(Hint::Reachable), ..instance.clone() }
+    Instance { checks: checks.into(), ..instance }
 }

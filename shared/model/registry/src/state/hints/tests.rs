@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     command::{Command, Deregistration, KeyCommand, KeyEntry, Registration},
-    model::{Node, SERF_HEALTH, Service},
+    model::{CheckTag, Node, SERF_HEALTH, Service},
     state::{State, StateWithKeys, Topic},
     view::{self, Reader, Writer},
 };
@@ -26,7 +26,7 @@ fn check(node: usize, id: &str, status: Status) -> Command {
 }
 
 /// A letter for each node: `+` is alive, `-` is gone, and `@` is alive elsewhere. `!` reports the ID of `web`, `e` its endpoint,
-/// and `*` its node.
+/// and `*` its node. `s` has reported `web`, and is silent now.
 fn hints(letters: &str, outage_end: Option<Index>) -> Hints {
     let hosts = letters.chars().enumerate().map(|(number, letter)| {
         let node = Key::new(&format!("n{number}"));
@@ -39,12 +39,13 @@ fn hints(letters: &str, outage_end: Option<Index>) -> Hints {
             }
             '*' => reporting(""),
             '-' => HostCondition::Gone,
+            's' => HostCondition::Silent([InstanceDigest::of(&node, &Key::new("web"))].into()),
             _ => reporting("other"),
         };
         let address = if letter == '@' { "10.0.0.2" } else { ADDRESS }.parse().unwrap();
         (node, HostHint { address, condition })
     });
-    Hints { hosts: hosts.collect(), outage_end }
+    Hints { hosts: hosts.collect(), outage_end, ..Hints::default() }
 }
 
 struct View {
@@ -84,7 +85,9 @@ fn hints_mark_instances_and_change_no_row() {
     partial.writer.replace(partial.writer.state().restricted_to([Topic::Service(Key::new("web"))]));
     for view in [View::new(), partial] {
         assert_eq!(view.reader.base().agent_addresses().len(), 3);
-        for (letters, expected) in [("+++", "012"), ("!e+", "2"), ("+*-", "0"), ("!*-", ""), ("-@", "2"), ("", "012")] {
+        for (letters, expected) in
+            [("+++", "012"), ("!e+", "2"), ("+*-", "0"), ("!*-", ""), ("-@", "2"), ("s", "12"), ("", "012")]
+        {
             view.reader.set_hints(hints(letters, None));
             assert_eq!(view.trusted(), expected, "{letters}");
             assert_eq!(view.reader.load().critical_checks().count(), 0);
@@ -140,6 +143,98 @@ fn newer_rows_end_a_hint_only_by_a_verdict_about_a_gone_host() {
     }
     view.reader.set_hints(hints("+-+", index));
     assert_eq!(view.trusted(), "012");
+}
+
+#[test]
+fn a_write_of_its_agent_brings_back_an_instance_of_a_gone_host() {
+    for (origin, has_caught_up, expected) in
+        [(Origin::Agent, true, "012"), (Origin::Agent, false, "12"), (Origin::Catalog, true, "12")]
+    {
+        let mut view = View::new();
+        let index = Some(view.reader.load().index());
+        view.reader.set_hints(Hints { caught_up: index.filter(|_| has_caught_up), ..hints("-++", index) });
+        let Command::Register(mut write) = check(0, OWN, Status::Passing) else { unreachable!() };
+        write.checks[0].origin = origin;
+        view.apply(&Command::Register(write));
+        assert_eq!(view.trusted(), expected, "{origin:?}");
+    }
+}
+
+#[test]
+fn a_host_decides_about_the_roles_of_its_own_checks() {
+    use Status::{Critical, Passing};
+    for (origin, result, letter, is_held, may_give, expected) in [
+        (Origin::Agent, Passing, "+", true, true, true),
+        (Origin::Agent, Passing, "+", false, false, false),
+        (Origin::Agent, Passing, "!", false, true, false),
+        (Origin::Agent, Passing, "-", true, true, false),
+        (Origin::File, Critical, "+", true, true, true),
+        (Origin::File, Critical, "+", true, false, false),
+        (Origin::Catalog, Passing, "-", false, true, true),
+        (Origin::Catalog, Critical, "+", true, true, false),
+    ] {
+        let mut view = View::new();
+        let Command::Register(mut write) = check(0, OWN, Passing) else { unreachable!() };
+        write.checks[0].origin = origin;
+        write.checks[0].tag = Some(Box::new(CheckTag { name: "primary".into(), result: Some(result) }));
+        // No check declares the second role.
+        let held = ["primary", "other"].map(|role| RoleDigest::of(&write.node, write.service.as_ref().unwrap(), role));
+        view.apply(&Command::Register(write));
+
+        let held = held.into_iter().filter(|_| is_held).collect();
+        let roles = [(Key::new("n0"), RoleHint { held, may_give })].into();
+        view.reader.set_hints(Hints { roles, ..hints(letter, None) });
+        let tags = |state: &State| state.instances("web").next().unwrap().service.tags.join(" ");
+        let case = format!("{origin:?} {result:?} {letter} {is_held} {may_give}");
+        assert_eq!(tags(&view.reader.load()), if expected { "primary" } else { "" }, "{case}");
+
+        view.reader.set_hints(Hints::default());
+        assert_eq!(tags(&view.reader.load()), tags(&view.reader.base()), "{case}");
+    }
+}
+
+#[test]
+fn an_unlisted_name_is_uncertain_and_gets_a_new_index() {
+    let view = View::new();
+    let topics = ["web", "new"].map(|name| Topic::Service(Key::new(name)));
+    let indexes = || topics.each_ref().map(|topic| view.reader.load().index_of(topic));
+    for names in [&["web", "new"][..], &[]] {
+        let before = indexes();
+        let digests = names.iter().map(|name| NameDigest::of_service(&Key::new(name))).collect();
+        view.reader.set_hints(Hints { unlisted: UnlistedNames { digests, is_incomplete: false }, ..Hints::default() });
+
+        let state = view.reader.load();
+        assert!(topics.iter().all(|topic| state.is_uncertain(topic) != names.is_empty()));
+        assert!(!state.is_uncertain(&Topic::Service(Key::new("other"))));
+        assert!(indexes().iter().zip(before).all(|(is, was)| *is > was), "{names:?}");
+    }
+}
+
+#[test]
+fn the_names_of_a_former_cluster_are_uncertain_until_the_new_one_has_had_them() {
+    let in_new_cluster = |state: &StateWithKeys| {
+        let mut state = state.clone();
+        state.lineage.cluster = Some(lictor_base::cluster::ClusterId::random());
+        state
+    };
+    let mut view = View::new();
+    view.writer.replace(in_new_cluster(&view.writer.state()));
+    assert!(!view.reader.load().has_uncertain_names());
+
+    let topics = [Topic::Service(Key::new("web")), Topic::Node(Key::new("n0")), Topic::Node(Key::new("n1"))];
+    let uncertain = |view: &View| topics.each_ref().map(|topic| view.reader.load().is_uncertain(topic));
+    for _ in 0..2 {
+        view.writer.replace_lineage(in_new_cluster(&StateWithKeys::default()));
+        assert_eq!(uncertain(&view), [true; 3]);
+    }
+
+    view.apply(&check(0, OWN, Status::Passing));
+    view.apply(&Command::Deregister(Deregistration::Node("n0".into())));
+    assert_eq!(uncertain(&view), [false, false, true]);
+
+    let before = view.reader.load().index_of(&topics[2]);
+    view.reader.forget_former_cluster();
+    assert!(!view.reader.load().has_uncertain_names() && view.reader.load().index_of(&topics[2]) > before);
 }
 
 #[test]
@@ -203,7 +298,7 @@ fn any_event() -> impl Strategy<Value = Event> {
     prop_oneof![
         3 => command().prop_map(Event::Replicated),
         1 => prop::collection::vec(command(), 0..2).prop_map(Event::Pending),
-        3 => ("[-+!e*@]{0,3}", end).prop_map(|(letters, end)| Event::Gossiped(hints(&letters, end))),
+        3 => ("[-+!e*@s]{0,3}", end).prop_map(|(letters, end)| Event::Gossiped(hints(&letters, end))),
         1 => command().prop_map(Event::Replaced),
     ]
 }

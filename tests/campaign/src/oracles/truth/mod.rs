@@ -1,0 +1,259 @@
+//! The one oracle for lookups and reports of health. It is a pure function of what truly runs, which roles it has, and who has
+//! reached whom since when. It says which answers are allowed, under any faults, and where it cannot tell.
+//!
+//! `reach` derives who reaches whom from the timeline, `facts` has what the hosts were told, and `share` counts the verdicts.
+
+mod facts;
+mod reach;
+mod share;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+pub use self::{
+    facts::{Fact, HostFacts},
+    share::Share,
+};
+use crate::{
+    schedule::{Action, Feature, Schedule},
+    timeline::{RECOVERY, Span, Timeline, Trouble},
+};
+
+/// Longest time until other hosts know a result of a check. Its agent needs 4 seconds to notice that a server is silent.
+pub const REPORTING: Duration = Duration::from_secs(10);
+/// Longest time until a leader reports the only host that is gone. Gossip alone takes 4 to 6 seconds.
+const QUICK_DETECTION: Duration = Duration::from_secs(12);
+/// The same for any host, at an agent without a leader.
+const DETECTION: Duration = Duration::from_secs(20);
+/// The same at a leader, which waits 15 seconds for a host that its pool lacks.
+pub const LEADER_DETECTION: Duration = Duration::from_secs(30);
+/// Other hosts do not notice an absence up to this long.
+const UNNOTICED: Duration = Duration::from_millis(2500);
+/// Longest time until a sidecar has a row on its disk. It writes its copy every 30 seconds.
+pub const STORING: Duration = Duration::from_secs(32);
+
+/// What an answer must say about an instance or a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expected {
+    Present,
+    Absent,
+    /// Absent, unless the answer would be empty.
+    Doubted,
+    /// Present, unless the lookup fails.
+    Undenied,
+    Either,
+}
+
+/// One agent, asked during `span`.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked {
+    pub agent: usize,
+    pub span: Span,
+    /// From its first to its last answer that had the instance in question, since the last calm period.
+    pub seen: Option<Span>,
+}
+
+pub struct Truth<'a> {
+    pub timeline: &'a Timeline,
+    /// `discovery_protection` may retain the instances of hosts that are gone.
+    pub is_protected: bool,
+    /// COMPAT(0.5.0): its agents report neither roles nor names. Delete this field.
+    pub has_former_agents: bool,
+}
+
+impl<'a> Truth<'a> {
+    pub fn new(timeline: &'a Timeline, schedule: &Schedule) -> Self {
+        Self {
+            timeline,
+            is_protected: schedule.has(Feature::Protection),
+            has_former_agents: schedule.has(Feature::PreviousRelease),
+        }
+    }
+
+    /// An instance without an agent, which the registry has had since before the last calm period.
+    pub fn external(&self, asked: Asked) -> Expected {
+        let Asked { agent, span, .. } = asked;
+        let has_never_stopped = !self.has(span.so_far(), |trouble| {
+            matches!(trouble, Trouble::Down(at) | Trouble::Impaired(at) | Trouble::Replaced(at) if at == agent)
+        });
+        let has_it = has_never_stopped || self.is_in_copy(asked) || self.is_fed(agent, span);
+        if self.answers(agent, span) && has_it { Expected::Present } else { Expected::Either }
+    }
+
+    /// An instance of `owner` whose checks always pass.
+    pub fn steady(&self, asked: Asked, owner: usize, facts: &HostFacts) -> Expected {
+        let Asked { agent, span, .. } = asked;
+        let is_registered = self.known(owner, &facts.is_registered, span) == Some(true);
+        let is_kept =
+            self.is_in_copy(asked) && self.stays_in_catalog(owner, span) && self.seems_alive(agent, owner, span);
+        if !self.answers(agent, span) {
+            Expected::Either
+        } else if is_kept || (is_registered && self.are_fed([agent, owner], span)) {
+            Expected::Present
+        } else if is_registered && self.hears_of_names(agent, owner, span) {
+            Expected::Undenied
+        } else {
+            self.if_gone(agent, owner, span)
+        }
+    }
+
+    /// An instance of `owner` whose check passes and fails.
+    pub fn changing(&self, asked: Asked, owner: usize, facts: &HostFacts) -> Expected {
+        let Asked { agent, span, .. } = asked;
+        let window = span.starting_earlier(REPORTING);
+        match self.known(owner, &facts.is_healthy, span) {
+            _ if !self.answers(agent, span) => Expected::Either,
+            Some(true) if self.are_fed([agent, owner], window) => Expected::Present,
+            Some(false) if self.are_fed([agent, owner], window) || self.share_fate(agent, owner, window) => {
+                Expected::Doubted
+            }
+            _ => self.if_gone(agent, owner, span),
+        }
+    }
+
+    /// The steady instance of `owner`, in a lookup of a role.
+    pub fn role(&self, asked: Asked, owner: usize, facts: &HostFacts) -> Expected {
+        let Asked { agent, span, .. } = asked;
+        let window = span.starting_earlier(REPORTING);
+        let steady = self.steady(asked, owner, facts);
+        if !self.answers(agent, span) || (self.has_former_agents && !self.are_fed([agent, owner], window)) {
+            return Expected::Either;
+        }
+
+        // What an agent has learned stays true while it runs, whatever happens to the owner.
+        let learns = |window| self.are_fed([agent, owner], window) || self.hears(agent, owner, window);
+        let has_learned_of_loss = facts.is_primary.since(span).is_some_and(|(is_primary, since)| {
+            let first = Span { from: since, to: since + REPORTING };
+            let has_run_since = self.timeline.has_run(agent, Span { to: span.to, ..first });
+            !is_primary && first.to <= span.from && (learns(window) || (learns(first) && has_run_since))
+        });
+        let learns_of_gain = self.are_fed([agent, owner], window)
+            || self.share_fate(agent, owner, window)
+            || (self.is_leaderless(agent, window) && self.hears(agent, owner, window));
+
+        match steady {
+            _ if has_learned_of_loss => Expected::Absent,
+            Expected::Absent | Expected::Doubted => Expected::Absent,
+            Expected::Present if learns_of_gain && self.known(owner, &facts.is_primary, span) == Some(true) => steady,
+            _ => Expected::Either,
+        }
+    }
+
+    /// `owner` in a list of the healthy hosts according to the leader.
+    pub fn liveness(&self, agent: usize, owner: usize, span: Span) -> Expected {
+        if !self.timeline.has_majority(agent, span) || self.follows_rollback(agent, span) {
+            return Expected::Either;
+        }
+
+        let is_of_other_sidecar = |trouble: Trouble| {
+            trouble.agent().is_some_and(|other| other != owner && !self.timeline.members[other].is_server)
+        };
+        let recent: Vec<_> = self.timeline.during(span.starting_earlier(LEADER_DETECTION)).collect();
+        let is_unnoticed = match recent[..] {
+            [(Trouble::Lossy(at), _)] if at == owner => true,
+            [(Trouble::Down(at), lasted)] if at == owner => lasted.length() < UNNOTICED,
+            _ => recent.iter().all(|(trouble, _)| is_of_other_sidecar(*trouble)),
+        };
+        let is_there = is_unnoticed || self.are_fed([agent, owner], span);
+
+        if self.is_gone_for_leader(agent, owner, span) {
+            Expected::Absent
+        } else if is_there && self.timeline.members[owner].is_established {
+            Expected::Present
+        } else {
+            Expected::Either
+        }
+    }
+
+    /// Whether the agent must know that it has no leader.
+    pub fn knows_of_no_leader(&self, agent: usize, span: Span) -> bool {
+        self.is_leaderless(agent, span.starting_earlier(QUICK_DETECTION)) && !self.follows_rollback(agent, span)
+    }
+
+    /// Whether there was a fault during the lookup, or shortly before.
+    pub fn is_under_faults(&self, span: Span) -> bool {
+        self.has(span.starting_earlier(RECOVERY), |_| true)
+    }
+
+    /// The value that `owner` has had for [`REPORTING`]. A new process may have another one.
+    fn known(&self, owner: usize, fact: &Fact, span: Span) -> Option<bool> {
+        let (value, since) = fact.since(span)?;
+        let has_kept_it = self.timeline.has_run(owner, Span { from: since, to: span.to });
+        (since + REPORTING <= span.from && has_kept_it).then_some(value)
+    }
+
+    /// Whether the agent has what it has returned before: in its memory, or from its disk.
+    fn is_in_copy(&self, Asked { agent, span, seen }: Asked) -> bool {
+        let Some(seen) = seen else { return false };
+        let is_lost = |trouble| matches!(trouble, Trouble::Impaired(at) | Trouble::Replaced(at) if at == agent);
+        if self.has(Span { from: seen.from, to: span.to }, is_lost) {
+            return false;
+        }
+
+        // A file that is older than `discovery_max_stale` answers nothing.
+        let may_be_old = [Action::DaysLater, Action::JumpClock].iter().any(|own| self.timeline.actions.contains(own));
+        let storing = Span { from: seen.from, to: seen.from + STORING };
+        let is_stored = !self.has(
+            storing,
+            |trouble| matches!(trouble, Trouble::Down(at) | Trouble::Frozen(at) | Trouble::Lagging(at) if at == agent),
+        );
+        self.timeline.has_run(agent, Span { from: seen.to, to: span.to }) || (is_stored && !may_be_old)
+    }
+
+    fn stays_in_catalog(&self, owner: usize, span: Span) -> bool {
+        let may_remove = |trouble| matches!(trouble, Trouble::Impaired(at) | Trouble::Replaced(at) if at == owner);
+        !self.has(span.so_far(), may_remove) && self.timeline.rollbacks.is_empty()
+    }
+
+    /// Whether neither the agent nor its leader has a reason to take `owner` for failed.
+    fn seems_alive(&self, agent: usize, owner: usize, span: Span) -> bool {
+        // An agent that is cut off keeps what it knows.
+        let isolation = self.timeline.during(span).find(|(trouble, _)| *trouble == Trouble::Isolated(agent));
+        let window = match isolation {
+            Some((_, lasted)) if self.timeline.has_run(agent, Span { to: span.to, ..lasted }) => {
+                let before = lasted.from.saturating_sub(Duration::from_millis(1));
+                Span { from: before, to: before }
+            }
+            _ => span,
+        };
+        let window = window.starting_earlier(REPORTING);
+        self.hears(agent, owner, window)
+            && (!self.is_cut_from_a_server(owner, window) || self.is_leaderless(agent, window))
+    }
+
+    /// Whether gossip tells the agent that `owner` has services, because one of them has started without a leader.
+    fn hears_of_names(&self, agent: usize, owner: usize, span: Span) -> bool {
+        let window = span.starting_earlier(REPORTING);
+        let has_had_no_leader =
+            |at| self.start_of(at, span).is_some_and(|from| self.is_leaderless(at, Span { from, ..span }));
+        !self.has_former_agents
+            && self.hears(agent, owner, window)
+            && self.is_leaderless(agent, window)
+            && (has_had_no_leader(agent) || has_had_no_leader(owner))
+    }
+
+    fn if_gone(&self, agent: usize, owner: usize, span: Span) -> Expected {
+        let window = span.starting_earlier(DETECTION);
+        if self.is_protected || agent == owner {
+            Expected::Either
+        } else if self.is_gone_for_leader(agent, owner, span) {
+            Expected::Absent
+        } else if self.is_absent(owner, window) && self.is_leaderless(agent, window) && self.has_company(agent, window)
+        {
+            Expected::Doubted
+        } else {
+            Expected::Either
+        }
+    }
+
+    fn is_gone_for_leader(&self, agent: usize, owner: usize, span: Span) -> bool {
+        let long = span.starting_earlier(LEADER_DETECTION);
+        let is_only_fault = !self.has(long, |trouble| trouble.agent() != Some(owner));
+        if is_only_fault {
+            self.is_absent(owner, span.starting_earlier(QUICK_DETECTION)) && self.timeline.has_majority(agent, span)
+        } else {
+            self.is_absent(owner, long) && self.is_fed(agent, span.starting_earlier(LEADER_DETECTION - RECOVERY))
+        }
+    }
+}
