@@ -334,10 +334,11 @@ fn no_interface_keeps_remote_instances_beyond_discovery_max_stale() {
 
 #[test]
 fn a_role_follows_the_word_of_its_host() {
-    let world = World::start(Setup::default());
+    let mut world = World::start(Setup::default());
     world.server.register_web(&[Passing, Passing], &[]);
     world.server.offer_role(0, Status::Passing);
     world.server.offer_role(1, Status::Critical);
+    world.sync();
     let primary = Lookup { tag: Some("primary"), ..web(&world) };
     expect(primary, ["0"; 6]);
 
@@ -353,8 +354,9 @@ fn a_role_follows_the_word_of_its_host() {
 
 #[test]
 fn a_service_that_a_host_reports_is_not_denied() {
-    let world = World::start(Setup::default());
+    let mut world = World::start(Setup::default());
     world.server.register_web(&[Critical], &[]);
+    world.sync();
     for name in ["web", "new"] {
         let lookup = Lookup { name, ..web(&world) };
         expect(lookup, NONE);

@@ -23,6 +23,7 @@ use std::{
 
 use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_gossip::{Member, MemberStatus, tags};
+use lictor_node::reports_role;
 use lictor_registry::{
     command::{CatalogRow, Command, Deregistration, Operation, Registration},
     model::{AGENTLESS_NODE, Check, Key, Node, NodeName, SERF_HEALTH, SERVER_SERVICE, Service, Status},
@@ -191,20 +192,26 @@ fn register_alive(member: &Member, former: Option<&Arc<Node>>, state: &State, da
         Some(node) => Node { id: id.or(node.id), ..with_address(node, member.address.ip()) },
         None => Node { name: member.name.as_str().into(), id, address: address.into(), ..Node::default() },
     };
-    let checks = former_roles(&member.name, state).chain([check]).collect();
+    let checks = [former_roles(member, state), vec![check]].concat();
     Some(Command::Register(Box::new(Registration { node, skip_node_update, service, checks })))
 }
 
-/// The checks that have given a role before their node failed, without that result. The role may have moved since, so only a new
-/// result gives it back. Until the node returns, it stays for `discovery_protection`.
-fn former_roles<'a>(node: &'a str, state: &'a State) -> impl Iterator<Item = Check> {
-    let liveness = state.node_check(node, SERF_HEALTH).filter(|check| check.status == Status::Critical);
-    let is_older = move |check: &&Arc<Check>| liveness.is_some_and(|failure| check.modify_index < failure.modify_index);
-    state.role_checks(node).filter(is_older).map(|check| {
+/// The checks that have given a role before their node failed, without that result, unless the returning member still reports the
+/// role. Until the node returns, it stays for `discovery_protection`.
+fn former_roles(member: &Member, state: &State) -> Vec<Check> {
+    let failure = state.node_check(&member.name, SERF_HEALTH).filter(|check| check.status == Status::Critical);
+    let Some((node, failure)) = state.node(&member.name).zip(failure) else { return Vec::new() };
+    let is_former = |check: &&Arc<Check>| {
+        let role = state.node_service(&node.name, &check.service_id).zip(check.own_role());
+        let is_reported = role.is_some_and(|(service, tag)| reports_role(member, node, service, &tag.name));
+        check.modify_index < failure.modify_index && !is_reported
+    };
+    let without_result = |check: &Arc<Check>| {
         let mut check = Check { output: SmolStr::default(), ..Check::clone(check) };
         check.set_result(Status::Critical);
         check
-    })
+    };
+    state.role_checks(&node.name).filter(is_former).map(without_result).collect()
 }
 
 /// The node with another address, which also replaces the old one in its tagged addresses: DNS prefers those.

@@ -51,6 +51,7 @@ pub use self::{
     data_dir_lock::{DataDirLock, LockError},
     exposure::rpc_gate,
     handover::inherit_sockets,
+    hints::reports_role,
     logging::{Logger, file::LogFileError},
     membership::{
         duplicates::{DuplicateError, check_before_enrollment as check_duplicate},

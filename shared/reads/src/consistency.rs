@@ -156,7 +156,7 @@ impl Reads {
     ///
     /// - The caller may read nothing. The agent has then lost its tokens or its enrollment, or applies `down_policy`.
     /// - The end of a server's log may have the registration.
-    /// - The view is from a file, and older than what the running hosts have registered.
+    /// - Running hosts have services that they have not named in gossip.
     pub fn may_miss_names(&self, rights: Option<&Rights>) -> bool {
         let contact = self.backend.contact();
         let sees_nothing = rights.is_some_and(|rights| !rights.sees_any_node() && !rights.sees_any_service());

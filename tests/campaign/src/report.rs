@@ -48,7 +48,7 @@ pub fn run_all(
         let _ = shares.send(verdict.as_ref().map_or_default(|verdict| verdict.share));
         match verdict {
             Ok(verdict) if verdict.violations.is_empty() => {
-                println!("passed {name}: {}; {}", verdict.summary, verdict.share)
+                println!("passed {name}: {}; {}", verdict.share, verdict.summary)
             }
             Ok(verdict) => {
                 println!("FAILED {name}\n{}", describe(&verdict, &directory));

@@ -90,11 +90,10 @@ fn a_host_that_returns_has_no_role_until_its_check_has_run() {
             let ports = asking.dns().over_tcp().ports("db.service.consul")?;
             wait::ensure(ports == [1, 2], || format!("{ports:?}"))
         });
-        all_find(&cluster.sidecars, &[2]);
         wait::hold("its former result gives no role", Duration::from_secs(2), || finds(asking, &[2]));
 
         report(&cluster.sidecars[0], "pass");
-        all_find(&cluster.sidecars, &[1, 2]);
+        all_find(&cluster.sidecars[1..], &[1, 2]);
     }
 }
 
@@ -112,4 +111,31 @@ fn a_host_that_cannot_reach_the_servers_gives_up_its_role_everywhere() {
     report(&cluster.sidecars[1], "pass");
     all_find(&cluster.sidecars, &[2]);
     all_find(&cluster.servers, &[2]);
+}
+
+#[test]
+fn a_partial_copy_denies_no_primary_that_it_lacks() {
+    let partial = |agent: Agent| match agent.name.as_str() {
+        "sidecar-1" | "sidecar-2" => agent.argument(r#"-hcl=catalog_copy { mode = "used" }"#),
+        _ => agent,
+    };
+    let mut cluster = Cluster::start_with(1, 3, partial);
+    for (port, host) in (1..=2).zip(&cluster.sidecars) {
+        let db = json!({"Name": "db", "Port": port, "Check": {"CheckID": "role", "TTL": "1h", "Tag": "primary"}});
+        host.http().put("/v1/agent/service/register", &db).unwrap();
+    }
+    report(&cluster.sidecars[0], "pass");
+    all_find(&cluster.sidecars[2..], &[1]);
+    cluster.kill_servers();
+
+    let [primary, replica, _] = &cluster.sidecars[..] else { unreachable!() };
+    wait::until("the replica's host answers from its own instances", LIMIT, || {
+        wait::ensure(replica.dns().ports("db.service.consul")? == [2], String::new)
+    });
+    for selection in ["tag=primary", "filter=Service.Port==1"] {
+        assert_eq!(replica.http().get(&format!("/v1/health/service/db?stale&{selection}")).unwrap().status, 500);
+    }
+    // Its clients must drop an instance that has lost the role.
+    report(primary, "fail");
+    wait::until("the former primary is gone at its own host", LIMIT, || finds(primary, &[]));
 }

@@ -2,7 +2,13 @@
 
 use std::{fs, time::Duration};
 
-use lictor_tests::{agent::Agent, cluster::Cluster, dns, wait};
+use lictor_tests::{
+    agent::Agent,
+    cluster::Cluster,
+    dns,
+    namespaces::{self, Network, Packets},
+    wait,
+};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -45,7 +51,7 @@ fn hosts_that_stop_before_the_servers_and_return_first_deny_no_running_service()
         assert!(why.contains("may lack some"), "{why}");
     }
     // A search list asks for names that no host has.
-    expect_service(running, "absent", "NXDomain 200");
+    [restarted, running].iter().for_each(|host| expect_service(host, "absent", "NXDomain 200"));
     register(restarted, "new");
     expect_service(running, "new", "ServFail 500");
 
@@ -54,6 +60,24 @@ fn hosts_that_stop_before_the_servers_and_return_first_deny_no_running_service()
         expect_service(host, "web", "NoError 200");
         expect_service(host, "absent", "NXDomain 200");
     }
+}
+
+#[test]
+fn an_agent_that_is_cut_off_from_the_servers_denies_no_new_service() {
+    if !namespaces::enter_test() {
+        return;
+    }
+    let network = Network::of(3);
+    let mut cluster = Cluster::start_on(&network.hosts, 1, 2, |agent| agent);
+    network.block(1, 0, Some(cluster.servers[0].ports.server), Packets::Dropped);
+    cluster.sidecars[0].wait_for_log("no leader is known: lookups use", LIMIT);
+    register(&cluster.sidecars[1], "new");
+    expect_service(&cluster.sidecars[0], "new", "ServFail 500");
+
+    cluster.kill_servers();
+    cluster.sidecars[1].wait_for_log("no leader is known: lookups use", LIMIT);
+    expect_service(&cluster.sidecars[0], "new", "ServFail 500");
+    expect_service(&cluster.sidecars[0], "absent", "NXDomain 200");
 }
 
 #[test]

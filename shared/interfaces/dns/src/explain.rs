@@ -313,7 +313,7 @@ impl Inquiry<'_> {
             let view = self.responder.reads.reader.load_full();
             if self.uses_view() && (view.is_uncertain(&Topic::Service(Key::new(&service))) || view.may_lack_any_name())
             {
-                return Err(Finding::Unavailable(Unknown::Incomplete(Box::new(for_caller)).to_string()));
+                return Err(Finding::Unavailable(Unresolved::incomplete(for_caller).to_string()));
             }
             let all = self.rows(LookupSubject::Services).await.unwrap_or_default();
             let names = all.services().map(|own| own.name.as_str()).filter(|own| self.sees_any(&all, own));

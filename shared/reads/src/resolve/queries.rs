@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::{
     failover::Servers,
-    snapshot::{has_trusted, incomplete, may_fail_over},
+    snapshot::{has_trusted, may_fail_over},
 };
 use crate::{
     Caller, Candidate, Confirmed, Known, LookupError, Missing, Mode, Question, Reads, Reply, Resolution, Standing,
@@ -188,7 +188,7 @@ impl Reads {
 
         let known = self.snapshot(&state, rights, question.mode).execute(query, question)?;
         if known.is_empty() && self.own_token(query).is_some() {
-            return Err(incomplete(known));
+            return Err(Unresolved::incomplete(known));
         }
         Ok(known)
     }

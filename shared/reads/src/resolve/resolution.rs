@@ -39,6 +39,11 @@ pub enum Unknown {
 }
 
 impl Unresolved {
+    /// None of these instances is served, but there may be others.
+    pub fn incomplete(known: Known) -> Self {
+        Self::Unknown(Unknown::Incomplete(Box::new(known)))
+    }
+
     /// Whether servers are needed and do not answer. An earlier result may then still be right.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::Unknown(Unknown::Servers(error)) if error.is_outage())

@@ -3,11 +3,11 @@
 use lictor_acl::{Level, Resource, Rights};
 use lictor_registry::{
     model::{Key, PreparedQuery, ServiceQuery},
-    state::{Protection, Requester, State, Topic},
+    state::{Instance, Protection, Requester, State, Topic},
 };
 
 use super::select::Selector;
-use crate::{Candidate, Known, Missing, Question, Resolution, Source, Standing, Target, Unknown, Unresolved};
+use crate::{Candidate, Known, Missing, Question, Resolution, Source, Standing, Target, Unresolved};
 
 /// The settings of this agent that select instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,20 +99,27 @@ impl Snapshot<'_> {
             return Ok(known);
         }
         let topic = Topic::Service(Key::new(&known.service));
-        let is_uncertain = self.state.has_own_only(&topic) || self.state.is_uncertain(&topic);
+        let has_own_only = self.state.has_own_only(&topic);
+        let is_uncertain = has_own_only || self.state.is_uncertain(&topic);
         let may_lack_instances = self.may_miss_names || (is_uncertain && self.may_read(&known.service));
 
-        let without_role = || known.candidates().iter().filter(|candidate| lacks_role(candidate, question));
+        // A partial state does not know the other holders, and a filter need not be about a role.
+        let is_without_role = |Candidate { instance, standing }: &&Candidate| match standing {
+            Standing::LacksTag if !has_own_only => lacks_offered_role(instance, question),
+            Standing::LacksTag | Standing::Filtered => self.state.has_lost_role(instance),
+            _ => false,
+        };
+        let without_role = || known.candidates().iter().filter(is_without_role);
         if without_role().next().is_some() {
             let is_role_uncertain = may_lack_instances || without_role().any(|own| own.instance.hint.is_some());
             return Ok(Known { is_role_uncertain, ..known });
         }
-        if may_lack_instances { Err(incomplete(known)) } else { Ok(known) }
+        if may_lack_instances { Err(Unresolved::incomplete(known)) } else { Ok(known) }
     }
 
     fn without_query(&self, name: &str) -> Resolution {
         let known = Known::missing(Missing::Query);
-        if self.state.had_query(name) { Err(incomplete(known)) } else { Ok(known) }
+        if self.state.had_query(name) { Err(Unresolved::incomplete(known)) } else { Ok(known) }
     }
 
     fn may_read(&self, service: &str) -> bool {
@@ -120,18 +127,10 @@ impl Snapshot<'_> {
     }
 }
 
-/// Whether the instance may be left out only because it lacks a role that it offers.
-fn lacks_role(Candidate { instance, standing }: &Candidate, question: &Question<'_>) -> bool {
+/// Whether the question is about a role that the instance could have, and lacks.
+fn lacks_offered_role(instance: &Instance, question: &Question<'_>) -> bool {
     let mut lacking = instance.offered_roles().filter(|role| !instance.has_tag(role));
-    match standing {
-        Standing::LacksTag => lacking.any(|role| question.tags.iter().any(|tag| Key::compare(tag, role).is_eq())),
-        Standing::Filtered => lacking.next().is_some(),
-        _ => false,
-    }
-}
-
-pub(super) fn incomplete(known: Known) -> Unresolved {
-    Unresolved::Unknown(Unknown::Incomplete(Box::new(known)))
+    lacking.any(|role| question.tags.iter().any(|tag| Key::compare(tag, role).is_eq()))
 }
 
 pub(super) fn has_trusted(resolution: &Resolution) -> bool {

@@ -11,7 +11,7 @@ use crate::{
     installation::{Installation, tokens},
     oracles::{
         Oracle, Violation,
-        truth::{Expected, Truth},
+        truth::{Asked, Expected, Truth},
     },
     timeline::{Span, Timeline},
 };
@@ -91,9 +91,18 @@ impl Report {
                 && (member.is_server || self.source != Source::Autopilot)
         });
         let verdict = |owner| match (self.source, truth.liveness(self.agent, owner, self.span)) {
-            // The other sources have further reasons to omit a host.
-            (Source::Autopilot | Source::Service, Expected::Present) => Expected::Either,
-            (Source::Service, _) if truth.is_protected => Expected::Either,
+            (Source::Service, Expected::Absent) if truth.is_protected => Expected::Either,
+            // All agents had this service in the last calm period. Its check asks its own agent, which must have had no fault.
+            (Source::Service, Expected::Present | Expected::Either) => {
+                let so_far = self.span.so_far();
+                let has_passed = truth.timeline.during(so_far).all(|(trouble, _)| trouble.agent() != Some(owner))
+                    && truth.timeline.has_tokens(owner, so_far);
+                let asked = Asked { agent: self.agent, span: self.span, seen: Some(self.span) };
+                let is_kept = truth.timeline.has_run(self.agent, so_far) && truth.is_kept(asked, owner);
+                if has_passed && is_kept { Expected::Present } else { Expected::Either }
+            }
+            // A server may lag.
+            (Source::Autopilot, Expected::Present) => Expected::Either,
             (_, verdict) => verdict,
         };
         named.map(|(owner, member)| (member.name.as_str(), verdict(owner))).collect()

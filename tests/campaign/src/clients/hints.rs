@@ -4,24 +4,24 @@
 //! The changing one fails in every second period.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Mutex, atomic::Ordering::SeqCst},
     time::Duration,
 };
 
 use lictor_tests::dns;
 use rand::{RngExt, seq::IndexedRandom};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Shared, TTL, Workload, caller::Caller, locked, taken};
 use crate::{
-    installation::{DNS_PORT, Installation, tokens},
+    installation::{DNS_PORT, Installation, Node, tokens},
     oracles::{
         Oracle, Violation, ports,
-        truth::{Asked, Expected, Fact, HostFacts, Truth},
+        truth::{Asked, Expected, Fact, HostFacts, Sightings, Truth},
     },
     schedule::Feature,
-    timeline::{Span, Timeline, now},
+    timeline::{Span, Timeline, Trouble, now},
 };
 
 /// How long the changing instance keeps its status, and a host its role.
@@ -33,6 +33,10 @@ const ROLE: &str = "primary";
 pub struct Hints {
     facts: Mutex<HashMap<usize, HostFacts>>,
     lookups: Mutex<Vec<Lookup>>,
+    /// Of the steady instances, by their owners.
+    sightings: Mutex<Sightings<usize>>,
+    /// The facts on which the agents agreed when they last converged.
+    agreed: Mutex<HashMap<usize, HostFacts>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +62,22 @@ fn steady_port(agent: usize) -> u16 {
 
 fn changing_port(agent: usize) -> u16 {
     2000 + agent as u16
+}
+
+fn registrations(agent: usize) -> [Value; 2] {
+    let steady = json!({
+        "ID": "steady", "Name": "beacon", "Port": steady_port(agent), "Tags": [format!("on-{agent}")],
+        "Check": {"CheckID": "beacon-role", "TTL": TTL, "Tag": ROLE},
+    });
+    let changing = json!({
+        "ID": "changing", "Name": "beacon", "Port": changing_port(agent),
+        "Check": {"CheckID": "beacon-health", "TTL": TTL},
+    });
+    [steady, changing]
+}
+
+fn path(tag: Option<&str>) -> String {
+    format!("/v1/health/service/beacon?passing&stale{}", tag.map_or_default(|tag| format!("&tag={tag}")))
 }
 
 fn sidecars(timeline: &Timeline, datacenter: usize) -> Vec<usize> {
@@ -107,15 +127,7 @@ impl Workload for Hints {
             return;
         }
 
-        let steady = json!({
-            "ID": "steady", "Name": "beacon", "Port": steady_port(agent), "Tags": [format!("on-{agent}")],
-            "Check": {"CheckID": "beacon-role", "TTL": TTL, "Tag": ROLE},
-        });
-        let changing = json!({
-            "ID": "changing", "Name": "beacon", "Port": changing_port(agent),
-            "Check": {"CheckID": "beacon-health", "TTL": TTL},
-        });
-        let registrations = [steady, changing].map(|service| ("service/register".into(), service.to_string()));
+        let registrations = registrations(agent).map(|service| ("service/register".into(), service.to_string()));
         if !self.set(caller, |facts| &mut facts.is_registered, true, &registrations) {
             return;
         }
@@ -156,9 +168,7 @@ impl Workload for Hints {
             let has_response = answer.as_ref().err().is_none_or(|error| error.contains("Server Failure"));
             (answer, has_response)
         } else {
-            let path =
-                format!("/v1/health/service/beacon?passing&stale{}", tag.map_or_default(|tag| format!("&tag={tag}")));
-            let reply = caller.send(Some(tokens::MANAGEMENT), "GET", &path, "");
+            let reply = caller.send(Some(tokens::MANAGEMENT), "GET", &path(tag.as_deref()), "");
             let found = reply.json().map(|rows| ports(&rows).into_iter().map(|port| port as u16).collect());
             (found.ok_or_else(|| reply.describe()), reply.result.is_ok())
         };
@@ -171,24 +181,82 @@ impl Workload for Hints {
         });
     }
 
+    /// All sidecars have the instances and the roles that their hosts have.
+    fn converged(&self, installation: &Installation) -> Result<(), Violation> {
+        locked(&self.agreed).clear();
+        let mut agreed = HashMap::new();
+        for datacenter in installation.datacenters() {
+            let sidecars = installation.select(|node| node.datacenter == datacenter && !node.is_server);
+            let mut expected = [None, Some(ROLE)].map(|tag| (tag, BTreeSet::new()));
+            for &at in &sidecars {
+                let [is_healthy, is_primary] = register(&installation.nodes[at], at)?;
+                expected[0].1.insert(steady_port(at).into());
+                expected[0].1.extend(is_healthy.then_some(u32::from(changing_port(at))));
+                expected[1].1.extend(is_primary.then_some(u32::from(steady_port(at))));
+                let [is_registered, is_healthy, is_primary] =
+                    [true, is_healthy, is_primary].map(|own| Fact::settled(own, now()));
+                agreed.insert(at, HostFacts { is_registered, is_healthy, is_primary });
+            }
+            for (node, (tag, expected)) in
+                sidecars.iter().flat_map(|at| expected.iter().map(|own| (&installation.nodes[*at], own)))
+            {
+                let found = ports(&node.http().json(&path(*tag))?);
+                if found != *expected {
+                    return Err(Oracle::Agreement
+                        .violated(format!("{} has {found:?} for {tag:?}, not {expected:?}", node.name)));
+                }
+            }
+        }
+        *locked(&self.agreed) = agreed;
+        Ok(())
+    }
+
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+        let judged = self.judge_lookups(installation, timeline);
+
+        let agreed = taken(&self.agreed);
+        let datacenter = |at: &usize| timeline.members[*at].datacenter;
+        let pairs = agreed.keys().flat_map(|agent| agreed.keys().map(move |owner| (*agent, *owner)));
+        let pairs = pairs.filter(|(agent, owner)| datacenter(agent) == datacenter(owner));
+        let has_stayed =
+            |owner| timeline.times(Trouble::Impaired(owner)) + timeline.times(Trouble::Replaced(owner)) == 0;
+        locked(&self.sightings).settle(timeline, pairs, has_stayed);
+        *locked(&self.facts) = agreed;
+        judged
+    }
+}
+
+/// Gives a host its instances unless it has them. Returns whether the changing one passes, and whether the steady one has the role.
+fn register(node: &Node, agent: usize) -> Result<[bool; 2], Violation> {
+    let client = node.http().showing(Some(tokens::WRITER));
+    let checks = client.json("/v1/agent/checks")?;
+    let [health, role] = ["beacon-health", "beacon-role"].map(|id| &checks[id]);
+    let tags = &client.json("/v1/agent/services")?["steady"]["Tags"];
+    if health.is_null() || role.is_null() || tags[0].is_null() {
+        registrations(agent)
+            .iter()
+            .try_for_each(|service| client.put("/v1/agent/service/register", service).map(drop))?;
+    }
+    Ok([health["Status"] == "passing", role["Tagging"]["Result"] == "passing"])
+}
+
+impl Hints {
+    fn judge_lookups(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
         let truth = Truth::new(timeline, &installation.schedule);
         let mut facts = taken(&self.facts);
-        // By agent and owner: from the first to the last lookup that had the steady instance.
-        let mut seen: HashMap<(usize, usize), Span> = HashMap::new();
+        let mut sightings = locked(&self.sightings);
         let mut lookups = taken(&self.lookups);
         // Slow lines lose queries, too.
         lookups.retain(|lookup| lookup.has_response || !installation.schedule.has(Feature::SlowLines));
 
         for lookup in &lookups {
             let Lookup { agent, span, .. } = *lookup;
-            let owners = sidecars(timeline, timeline.members[agent].datacenter);
             let mut verdicts = Vec::new();
-            for &owner in &owners {
-                let asked = Asked { agent, span, seen: seen.get(&(agent, owner)).copied() };
+            for owner in sidecars(timeline, timeline.members[agent].datacenter) {
+                let asked = Asked { agent, span, seen: sightings.of(agent, owner) };
                 verdicts.extend(lookup.verdicts(&truth, asked, owner, facts.entry(owner).or_default()));
                 if lookup.has(steady_port(owner)) {
-                    seen.entry((agent, owner)).or_insert(span).to = span.to;
+                    sightings.record(agent, owner, span);
                 }
             }
 
@@ -241,6 +309,7 @@ impl Lookup {
             Expected::Absent => !self.has(port),
             // There is no hint against the agent's own steady instance.
             Expected::Doubted => !self.has(port) || !self.has(steady_port(self.agent)),
+            Expected::PresentOrFailure => self.has(port) || self.answer.is_err(),
             Expected::Undenied => !self.answer.as_ref().is_ok_and(Vec::is_empty),
             Expected::Either => true,
         }

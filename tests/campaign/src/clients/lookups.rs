@@ -11,7 +11,7 @@ use crate::{
     installation::{DNS_PORT, Installation, PROXY_PORT, setup::WEB_PORT, tokens},
     oracles::{
         Oracle, Violation,
-        truth::{Asked, Expected, Truth},
+        truth::{Asked, Expected, Sightings, Truth},
     },
     schedule::Feature,
     timeline::{Span, Time, Timeline, now},
@@ -20,6 +20,7 @@ use crate::{
 #[derive(Default)]
 pub struct Lookups {
     made: Mutex<Vec<Lookup>>,
+    sightings: Mutex<Sightings<()>>,
     /// The index of `app` in each agent's last answer, and the time of that request.
     indexes: Mutex<HashMap<usize, (u64, Time)>>,
 }
@@ -28,7 +29,13 @@ struct Lookup {
     agent: usize,
     span: Span,
     is_for_web: bool,
-    wrong: Option<String>,
+    wrong: Option<Wrong>,
+}
+
+enum Wrong {
+    Failure(String),
+    /// An answer without the instance, or with a lower index.
+    Answer(String),
 }
 
 impl Lookups {
@@ -42,31 +49,41 @@ impl Lookups {
 }
 
 /// Nothing listens at the port of `web`, so the proxy is only asked whether it has an instance to call.
-fn check_proxy(caller: &mut Caller) -> Option<String> {
+fn check_proxy(caller: &mut Caller) -> Option<Wrong> {
     caller.sent += 1;
     let proxy = http::Client::at((caller.address, PROXY_PORT).into());
     let answer = proxy.send("OPTIONS", "http://web.service.consul/", &[("Max-Forwards", "0")], b"");
     let wrong = answer.map_or_else(Some, |answer| (answer.status != 200).then(|| answer.text()));
-    wrong.map(|wrong| format!("proxy: {wrong}"))
+    wrong.map(|wrong| Wrong::Failure(format!("proxy: {wrong}")))
+}
+
+fn check_dns(caller: &mut Caller) -> Option<Wrong> {
+    caller.sent += 1;
+    match dns::Client::at((caller.address, DNS_PORT).into()).ports("web.service.consul") {
+        Ok(ports) => (ports != [WEB_PORT]).then(|| Wrong::Answer(format!("DNS: {ports:?}"))),
+        Err(error) => Some(Wrong::Failure(format!("DNS: {error}"))),
+    }
+}
+
+fn check_http(caller: &mut Caller) -> Option<Wrong> {
+    let mode = if caller.random.random_bool(0.5) { "&stale" } else { "" };
+    let reply = caller.send(Some(tokens::READER), "GET", &format!("/v1/health/service/web?passing{mode}"), "");
+    let description = format!("HTTP{mode}: {}", reply.describe());
+    match reply.json() {
+        Some(rows) => (rows[0]["Service"]["Port"] != WEB_PORT).then_some(Wrong::Answer(description)),
+        None => Some(Wrong::Failure(description)),
+    }
 }
 
 impl Workload for Lookups {
     fn read(&self, caller: &mut Caller) {
         let start = now();
         let is_for_web = caller.random.random_bool(0.7);
-        let wrong = if !is_for_web {
-            self.check_index(caller)
-        } else if caller.random.random_bool(0.2) {
-            check_proxy(caller)
-        } else if caller.random.random_bool(0.5) {
-            caller.sent += 1;
-            let found = dns::Client::at((caller.address, DNS_PORT).into()).ports("web.service.consul");
-            (found != Ok(vec![WEB_PORT])).then(|| format!("DNS: {found:?}"))
-        } else {
-            let mode = if caller.random.random_bool(0.5) { "&stale" } else { "" };
-            let reply = caller.send(Some(tokens::READER), "GET", &format!("/v1/health/service/web?passing{mode}"), "");
-            let is_found = reply.json().is_some_and(|rows| rows[0]["Service"]["Port"] == WEB_PORT);
-            (!is_found).then(|| format!("HTTP{mode}: {}", reply.describe()))
+        let wrong = match caller.random.random_range(0..5) {
+            _ if !is_for_web => self.check_index(caller).map(Wrong::Answer),
+            0 => check_proxy(caller),
+            1 | 2 => check_dns(caller),
+            _ => check_http(caller),
         };
         locked(&self.made).push(Lookup { agent: caller.agent, span: Span::since(start), is_for_web, wrong });
     }
@@ -74,30 +91,31 @@ impl Workload for Lookups {
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
         locked(&self.indexes).clear();
         let truth = Truth::new(timeline, &installation.schedule);
-        let mut seen: HashMap<usize, Span> = HashMap::new();
-        let mut judged = 0;
-        for Lookup { agent, span, is_for_web, wrong } in taken(&self.made) {
-            // Slow lines lose queries, too.
-            let may_be_lost = installation.schedule.has(Feature::SlowLines);
-            if may_be_lost && wrong.as_ref().is_some_and(|wrong| wrong.starts_with("DNS: Err")) {
-                continue;
+        let mut sightings = locked(&self.sightings);
+        let mut violation = None;
+        let made = taken(&self.made);
+        for Lookup { agent, span, is_for_web, wrong } in &made {
+            let verdict = match truth.external(Asked { agent: *agent, span: *span, seen: sightings.of(*agent, ()) }) {
+                // Slow lines lose queries, too.
+                Expected::Present if installation.schedule.has(Feature::SlowLines) => Expected::PresentOrFailure,
+                verdict => verdict,
+            };
+            if *is_for_web && timeline.has_run(*agent, *span) {
+                installation.shared.count(&truth, *span, [verdict].into_iter());
             }
 
-            let verdict = truth.external(Asked { agent, span, seen: seen.get(&agent).copied() });
-            if is_for_web && timeline.has_run(agent, span) {
-                installation.shared.count(&truth, span, [verdict].into_iter());
-            }
-            judged += usize::from(verdict == Expected::Present);
-            match wrong {
-                Some(wrong) if verdict == Expected::Present => {
-                    return Err(
-                        Oracle::Lookups.violated(format!("{} at {span}: {wrong}", timeline.members[agent].name))
-                    );
+            match (wrong, verdict) {
+                (None, _) if *is_for_web => sightings.record(*agent, (), *span),
+                (Some(Wrong::Answer(wrong)), Expected::Present | Expected::PresentOrFailure)
+                | (Some(Wrong::Failure(wrong)), Expected::Present) => {
+                    let name = &timeline.members[*agent].name;
+                    violation.get_or_insert_with(|| Oracle::Lookups.violated(format!("{name} at {span}: {wrong}")));
                 }
-                None if is_for_web => seen.entry(agent).or_insert(span).to = span.to,
                 _ => {}
             }
         }
-        Ok(judged)
+
+        sightings.settle(timeline, installation.select(|_| true).into_iter().map(|agent| (agent, ())), |()| true);
+        violation.map_or(Ok(made.len()), Err)
     }
 }

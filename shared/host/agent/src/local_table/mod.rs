@@ -211,10 +211,15 @@ impl LocalCheck {
         self.has_result = false;
     }
 
-    /// The role may have moved while no agent was running. Until the next result, this agent neither claims nor withdraws it.
+    /// The role may have moved while no agent was running. A check with an interval decides about it immediately, so the registry
+    /// may keep it until then. A TTL check may get no result for a long time.
     fn forget_role(&mut self) {
-        if self.row.tag.is_some() && self.row.result() == Some(Status::Passing) {
-            self.forget_result();
+        if self.row.tag.is_none() || self.row.result() != Some(Status::Passing) {
+            return;
+        }
+        self.forget_result();
+        if self.kind.is_none_or(CheckKind::is_reported) {
+            self.set(Status::Critical, SmolStr::default());
         }
     }
 

@@ -113,7 +113,7 @@ async fn the_tag_outlives_a_crash_but_no_reboot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_crash_the_agent_claims_a_role_only_with_a_new_result() {
+async fn after_a_crash_a_ttl_check_gives_its_tag_only_with_a_new_result() {
     let registry = Registry::new();
     let data_dir = tempfile::tempdir().unwrap();
     let (agent, tasks) = process(&registry, data_dir.path());
@@ -125,7 +125,8 @@ async fn after_a_crash_the_agent_claims_a_role_only_with_a_new_result() {
 
     let (agent, _tasks) = process(&registry, data_dir.path());
     sleep(Duration::from_secs(10)).await;
-    assert_eq!((agent.own_roles()[0].1.result, tags(&registry.reader.base())), (None, "sql primary".into()));
+    let role = || (agent.own_roles()[0].1.result, tags(&registry.reader.base()));
+    assert_eq!(role(), (Some(Status::Critical), "sql".into()));
     report(&agent, Status::Passing).await;
-    assert_eq!(agent.own_roles()[0].1.result, Some(Status::Passing));
+    assert_eq!(role(), (Some(Status::Passing), "sql primary".into()));
 }

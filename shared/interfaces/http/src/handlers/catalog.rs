@@ -8,7 +8,7 @@ use std::{
 use lictor_acl::{Level, Resource};
 use lictor_consul_json::rows::{NodeRow, NodeServiceListRow, NodeServicesRow, ServiceOnNodeRow, ServiceRow};
 use lictor_filter::schema;
-use lictor_reads::{Unknown, Unresolved};
+use lictor_reads::{Known, Unresolved};
 use lictor_registry::{
     command::Command,
     model::{Key, Node, Service},
@@ -154,7 +154,7 @@ async fn of_node(
     read(context, request, question, |state, rows| {
         let is_uncertain = state.node(name).is_none() && state.is_uncertain(&Topic::Node(Key::new(name)));
         if is_uncertain && rows.rights().allow(Resource::Node, Level::Read, name) {
-            return Answer::from(Failure::from(Unresolved::Unknown(Unknown::Incomplete(Box::default()))));
+            return Answer::from(Failure::from(Unresolved::incomplete(Known::default())));
         }
         encode(state, rows, name).into()
     })

@@ -185,6 +185,8 @@ lictor_sys::thread_safe! {
         is_alone: bool,
         /// Only in the visible state of a view, and usually `None`.
         uncertain: Option<Arc<UncertainNames>>,
+        /// The instances of the base, in a visible state that may have others.
+        recorded: Option<OrdMap<(Key, Key, Key), Arc<Instance>>>,
         /// See [`State::replacements`].
         pub(crate) replacements: u64,
     }

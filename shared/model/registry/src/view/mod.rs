@@ -265,11 +265,9 @@ impl Shared {
     fn refresh_visible(&self, layers: &mut Layers, update: &Update<'_>) {
         let previous = self.visible_with_keys.load();
         let has_pending = !layers.pending.is_empty() || !layers.pending_touched.is_empty();
-        if !has_pending {
-            layers.marks.follow(&layers.base);
-        }
+        let has_other_tags = !has_pending && layers.marks.follow(&layers.base);
 
-        let has_base_rows = !has_pending && layers.marks.is_empty() && layers.uncertain.is_empty();
+        let has_base_rows = !has_pending && !has_other_tags && layers.marks.is_empty() && layers.uncertain.is_empty();
         if has_base_rows && !previous.has_floors() && matches!(update, Update::ChangedTopics(_) | Update::Whole) {
             self.visible_with_keys.store(layers.base_with_keys.clone());
             self.visible.store(layers.base.clone());
@@ -286,9 +284,12 @@ impl Shared {
         }
 
         let mut touched = layers.apply_pending(&mut state);
-        layers.marks.follow(&state);
+        if layers.marks.follow(&state) || has_other_tags {
+            touched.insert(Topic::Services);
+        }
         layers.marks.show_in(&mut state);
         layers.uncertain.show_in(&mut state);
+        state.remember_base(&layers.base);
         match update {
             Update::ChangedTopics(changed) | Update::Hints(changed) => {
                 touched.extend(changed.iter().cloned());

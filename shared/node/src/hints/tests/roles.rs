@@ -7,7 +7,7 @@ use super::*;
 use crate::hints::{
     hosts::{Present, Verdicts},
     outages::Phase::{self, Outage},
-    roles::{OwnRoles, is_unconfirmed, without_leader},
+    roles::{HeardRoles, OwnRoles, first_tag, is_unconfirmed},
 };
 
 const RECOVERY: Phase = Phase::Recovery(Index(1));
@@ -36,6 +36,8 @@ fn a_report_is_unconfirmed_from_an_outage_or_a_lasting_difference_until_the_serv
     use Status::{Critical, Passing};
     let mut own = OwnRoles::default();
     for (step, (phase, result, recorded, is_alive, expected)) in (0..).zip([
+        (None, None, Passing, true, true),
+        (None, Some(Critical), Critical, true, false),
         (None, Some(Passing), Critical, true, false),
         (Some(Outage), Some(Passing), Passing, true, true),
         (Some(RECOVERY), Some(Passing), Passing, false, true),
@@ -68,7 +70,19 @@ fn only_a_running_host_gives_a_role() {
         let member = member(&mut OwnRoles::default(), result, &copy(Status::Passing, true), own_phase);
         let members = Vec::from_iter(status.map(|status| Member { status, ..member }));
         let present = Present { members: &members, recorded: &recorded, phase, verdicts: Verdicts::All };
-        let hint = without_leader(&present, &Key::new("other")).remove(&Key::new("host"));
+        let hint = HeardRoles::default().without_leader(&present, &Key::new("other")).remove(&Key::new("host"));
         assert_eq!(hint.map(|hint| (hint.held.len(), hint.may_give)), expected, "{phase:?} {status:?}");
     }
+}
+
+#[test]
+fn a_withdrawal_outlasts_the_start_of_its_agent() {
+    let (tag, value) = first_tag();
+    let starting = [reporting("host", MemberStatus::Alive, &tag, value)];
+    let mut heard = HeardRoles::default();
+    assert!(heard.with_leader(&starting).is_empty());
+
+    let demoted = member(&mut OwnRoles::default(), Some(Status::Critical), &copy(Status::Passing, true), None);
+    let withdrawal = heard.with_leader(&[demoted]);
+    assert_eq!((withdrawal.len(), heard.with_leader(&starting)), (1, withdrawal));
 }

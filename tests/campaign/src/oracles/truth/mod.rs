@@ -1,11 +1,13 @@
 //! The one oracle for lookups and reports of health. It is a pure function of what truly runs, which roles it has, and who has
 //! reached whom since when. It says which answers are allowed, under any faults, and where it cannot tell.
 //!
-//! `reach` derives who reaches whom from the timeline, `facts` has what the hosts were told, and `share` counts the verdicts.
+//! `reach` derives who reaches whom from the timeline, `facts` has what the hosts were told, and `sightings` what the agents have answered.
+//! `share` counts the verdicts.
 
 mod facts;
 mod reach;
 mod share;
+mod sightings;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +16,7 @@ use std::time::Duration;
 pub use self::{
     facts::{Fact, HostFacts},
     share::Share,
+    sightings::Sightings,
 };
 use crate::{
     schedule::{Action, Feature, Schedule},
@@ -41,6 +44,8 @@ pub enum Expected {
     /// Absent, unless the answer would be empty.
     Doubted,
     /// Present, unless the lookup fails.
+    PresentOrFailure,
+    /// The answer is not empty, unless the lookup fails.
     Undenied,
     Either,
 }
@@ -50,7 +55,7 @@ pub enum Expected {
 pub struct Asked {
     pub agent: usize,
     pub span: Span,
-    /// From its first to its last answer that had the instance in question, since the last calm period.
+    /// From its first to its last answer that had the instance in question. The last is no older than the last calm period.
     pub seen: Option<Span>,
 }
 
@@ -71,26 +76,32 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// An instance without an agent, which the registry has had since before the last calm period.
+    /// An instance without an agent, which the registry and all its backups have.
     pub fn external(&self, asked: Asked) -> Expected {
         let Asked { agent, span, .. } = asked;
-        let has_never_stopped = !self.has(span.so_far(), |trouble| {
-            matches!(trouble, Trouble::Down(at) | Trouble::Impaired(at) | Trouble::Replaced(at) if at == agent)
-        });
-        let has_it = has_never_stopped || self.is_in_copy(asked) || self.is_fed(agent, span);
-        if self.answers(agent, span) && has_it { Expected::Present } else { Expected::Either }
+        let has_restarted = !self.timeline.has_run(agent, span.so_far());
+        let is_rolled_back = self.is_rolled_back(agent, span.so_far());
+        let is_emptied = self.has(span.so_far(), |trouble| trouble == Trouble::Replaced(agent));
+        let has_it = !has_restarted || self.is_in_copy(asked) || self.is_fed(agent, span);
+
+        if self.answers(agent, span) && has_it && !self.follows_rollback(agent, span) {
+            Expected::Present
+        } else if is_rolled_back && (has_restarted || is_emptied || self.has_former_agents) {
+            // A new process cannot know what an empty cluster lacks.
+            Expected::Either
+        } else {
+            Expected::PresentOrFailure
+        }
     }
 
     /// An instance of `owner` whose checks always pass.
     pub fn steady(&self, asked: Asked, owner: usize, facts: &HostFacts) -> Expected {
         let Asked { agent, span, .. } = asked;
         let is_registered = self.known(owner, &facts.is_registered, span) == Some(true);
-        let is_kept =
-            self.is_in_copy(asked) && self.stays_in_catalog(owner, span) && self.seems_alive(agent, owner, span);
-        if !self.answers(agent, span) {
+        if self.follows_rollback(agent, span) {
             Expected::Either
-        } else if is_kept || (is_registered && self.are_fed([agent, owner], span)) {
-            Expected::Present
+        } else if self.is_kept(asked, owner) || (is_registered && self.are_fed([agent, owner], span)) {
+            self.present_at(agent, span)
         } else if is_registered && self.hears_of_names(agent, owner, span) {
             Expected::Undenied
         } else {
@@ -102,12 +113,16 @@ impl<'a> Truth<'a> {
     pub fn changing(&self, asked: Asked, owner: usize, facts: &HostFacts) -> Expected {
         let Asked { agent, span, .. } = asked;
         let window = span.starting_earlier(REPORTING);
-        match self.known(owner, &facts.is_healthy, span) {
-            _ if !self.answers(agent, span) => Expected::Either,
-            Some(true) if self.are_fed([agent, owner], window) => Expected::Present,
-            Some(false) if self.are_fed([agent, owner], window) || self.share_fate(agent, owner, window) => {
+        if self.follows_rollback(agent, span) {
+            return Expected::Either;
+        }
+        match (self.known(owner, &facts.is_healthy, span), self.since_calm(agent, &facts.is_healthy, span)) {
+            (Some(true), _) if self.are_fed([agent, owner], window) => self.present_at(agent, span),
+            (_, Some(true)) if self.is_kept(asked, owner) => self.present_at(agent, span),
+            (Some(false), _) if self.are_fed([agent, owner], window) || self.share_fate(agent, owner, window) => {
                 Expected::Doubted
             }
+            (_, Some(false)) if self.stays_in_catalog(owner, span) => Expected::Absent,
             _ => self.if_gone(agent, owner, span),
         }
     }
@@ -116,8 +131,12 @@ impl<'a> Truth<'a> {
     pub fn role(&self, asked: Asked, owner: usize, facts: &HostFacts) -> Expected {
         let Asked { agent, span, .. } = asked;
         let window = span.starting_earlier(REPORTING);
-        let steady = self.steady(asked, owner, facts);
-        if !self.answers(agent, span) || (self.has_former_agents && !self.are_fed([agent, owner], window)) {
+        let are_fed = self.are_fed([agent, owner], window);
+        let since_calm = self.since_calm(agent, &facts.is_primary, span);
+        if since_calm == Some(false) {
+            return Expected::Absent;
+        }
+        if self.follows_rollback(agent, span) || (self.has_former_agents && !are_fed) {
             return Expected::Either;
         }
 
@@ -128,42 +147,46 @@ impl<'a> Truth<'a> {
             let has_run_since = self.timeline.has_run(agent, Span { to: span.to, ..first });
             !is_primary && first.to <= span.from && (learns(window) || (learns(first) && has_run_since))
         });
-        let learns_of_gain = self.are_fed([agent, owner], window)
+        let learns_of_gain = are_fed
             || self.share_fate(agent, owner, window)
             || (self.is_leaderless(agent, window) && self.hears(agent, owner, window));
+        let has_gained = learns_of_gain && self.known(owner, &facts.is_primary, span) == Some(true);
+        let has_kept = since_calm == Some(true) && self.timeline.has_run(owner, span.so_far());
 
-        match steady {
+        match self.steady(asked, owner, facts) {
             _ if has_learned_of_loss => Expected::Absent,
             Expected::Absent | Expected::Doubted => Expected::Absent,
-            Expected::Present if learns_of_gain && self.known(owner, &facts.is_primary, span) == Some(true) => steady,
+            Expected::Present if has_gained || has_kept => Expected::Present,
             _ => Expected::Either,
         }
     }
 
     /// `owner` in a list of the healthy hosts according to the leader.
     pub fn liveness(&self, agent: usize, owner: usize, span: Span) -> Expected {
-        if !self.timeline.has_majority(agent, span) || self.follows_rollback(agent, span) {
+        if self.follows_rollback(agent, span) {
             return Expected::Either;
         }
-
-        let is_of_other_sidecar = |trouble: Trouble| {
-            trouble.agent().is_some_and(|other| other != owner && !self.timeline.members[other].is_server)
-        };
-        let recent: Vec<_> = self.timeline.during(span.starting_earlier(LEADER_DETECTION)).collect();
-        let is_unnoticed = match recent[..] {
-            [(Trouble::Lossy(at), _)] if at == owner => true,
-            [(Trouble::Down(at), lasted)] if at == owner => lasted.length() < UNNOTICED,
-            _ => recent.iter().all(|(trouble, _)| is_of_other_sidecar(*trouble)),
-        };
-        let is_there = is_unnoticed || self.are_fed([agent, owner], span);
-
         if self.is_gone_for_leader(agent, owner, span) {
-            Expected::Absent
-        } else if is_there && self.timeline.members[owner].is_established {
-            Expected::Present
-        } else {
-            Expected::Either
+            return Expected::Absent;
         }
+
+        // A server that was cut off or frozen may take any host for failed. One that was down does not.
+        let is_harmless = |trouble| match trouble {
+            Trouble::Down(at) => at != owner,
+            Trouble::Lagging(at) => !self.timeline.members[at].is_server,
+            _ => trouble.agent().is_some_and(|at| at != owner && !self.timeline.members[at].is_server),
+        };
+        let troubles: Vec<_> = self.near(agent, span.so_far()).collect();
+        let is_unnoticed = match troubles[..] {
+            [(Trouble::Lossy(at), _)] if at == owner => !self.timeline.members[at].is_server,
+            [(Trouble::Down(at), lasted)] if at == owner => lasted.length() < UNNOTICED,
+            _ => troubles.iter().all(|(trouble, _)| is_harmless(*trouble)),
+        };
+        // A new process may begin with an older state, and a partial one.
+        let has_run = self.timeline.has_run(agent, span.so_far());
+        let is_there = (is_unnoticed && has_run && !self.is_rolled_back(agent, span.so_far()))
+            || self.are_fed([agent, owner], span);
+        if is_there && self.timeline.members[owner].is_established { Expected::Present } else { Expected::Either }
     }
 
     /// Whether the agent must know that it has no leader.
@@ -174,6 +197,23 @@ impl<'a> Truth<'a> {
     /// Whether there was a fault during the lookup, or shortly before.
     pub fn is_under_faults(&self, span: Span) -> bool {
         self.has(span.starting_earlier(RECOVERY), |_| true)
+    }
+
+    fn present_at(&self, agent: usize, span: Span) -> Expected {
+        if self.answers(agent, span) { Expected::Present } else { Expected::PresentOrFailure }
+    }
+
+    /// Whether the agent has an instance of `owner`, and no reason to leave it out.
+    pub fn is_kept(&self, asked: Asked, owner: usize) -> bool {
+        self.is_in_copy(asked)
+            && self.stays_in_catalog(owner, asked.span)
+            && self.seems_alive(asked.agent, owner, asked.span)
+    }
+
+    /// The value that has not changed since all agents agreed on it, unless this one may have gone back to an earlier state.
+    fn since_calm(&self, agent: usize, fact: &Fact, span: Span) -> Option<bool> {
+        let is_continuous = self.timeline.has_run(agent, span.so_far()) && !self.is_rolled_back(agent, span.so_far());
+        fact.unchanged(span).filter(|_| is_continuous)
     }
 
     /// The value that `owner` has had for [`REPORTING`]. A new process may have another one.
@@ -203,7 +243,7 @@ impl<'a> Truth<'a> {
 
     fn stays_in_catalog(&self, owner: usize, span: Span) -> bool {
         let may_remove = |trouble| matches!(trouble, Trouble::Impaired(at) | Trouble::Replaced(at) if at == owner);
-        !self.has(span.so_far(), may_remove) && self.timeline.rollbacks.is_empty()
+        !self.has(span.so_far(), may_remove) && !self.is_rolled_back(owner, span.so_far())
     }
 
     /// Whether neither the agent nor its leader has a reason to take `owner` for failed.
@@ -249,7 +289,7 @@ impl<'a> Truth<'a> {
 
     fn is_gone_for_leader(&self, agent: usize, owner: usize, span: Span) -> bool {
         let long = span.starting_earlier(LEADER_DETECTION);
-        let is_only_fault = !self.has(long, |trouble| trouble.agent() != Some(owner));
+        let is_only_fault = self.near(agent, long).all(|(trouble, _)| trouble.agent() == Some(owner));
         if is_only_fault {
             self.is_absent(owner, span.starting_earlier(QUICK_DETECTION)) && self.timeline.has_majority(agent, span)
         } else {

@@ -10,7 +10,7 @@ const STARTING: Duration = Duration::from_secs(8);
 /// For so long after its isolation, an agent judges no other host.
 const DISTRUST: Duration = Duration::from_secs(90);
 /// Longest time until all agents follow a cluster that has returned to an earlier state.
-const FOLLOWING: Duration = Duration::from_secs(60);
+const FOLLOWING: Duration = Duration::from_secs(30);
 
 impl Truth<'_> {
     pub(super) fn has(&self, span: Span, selected: impl Fn(Trouble) -> bool) -> bool {
@@ -38,13 +38,29 @@ impl Truth<'_> {
         absences.map(|(_, lasted)| lasted.to).max().filter(|start| *start < span.from)
     }
 
-    pub(super) fn follows_rollback(&self, agent: usize, span: Span) -> bool {
-        // The tokens of all datacenters are those of the first.
-        let mut rollbacks = self.timeline.rollbacks.iter();
-        rollbacks.any(|rollback| {
-            let window = if self.is_fed(agent, span) { span.starting_earlier(FOLLOWING) } else { span.so_far() };
-            rollback.operation.overlaps(window)
+    /// The troubles in the agent's datacenter.
+    pub(super) fn near(&self, agent: usize, span: Span) -> impl Iterator<Item = (Trouble, Span)> {
+        let datacenter = |at: usize| self.timeline.members[at].datacenter;
+        self.timeline.during(span).filter(move |(trouble, _)| match *trouble {
+            Trouble::Procedure(of) => of == datacenter(agent),
+            Trouble::Cut(from, to) => [from, to].iter().all(|at| datacenter(*at) == datacenter(agent)),
+            _ => trouble.agent().is_some_and(|at| datacenter(at) == datacenter(agent)),
         })
+    }
+
+    /// Whether the agent's datacenter has returned to an earlier state, or the first one, which has its tokens.
+    pub(super) fn is_rolled_back(&self, agent: usize, span: Span) -> bool {
+        let datacenter = self.timeline.members[agent].datacenter;
+        let mut rollbacks = self.timeline.rollbacks.iter();
+        rollbacks.any(|rollback| [0, datacenter].contains(&rollback.datacenter) && rollback.operation.overlaps(span))
+    }
+
+    /// Whether the agent and its neighbours may not have caught up with a rollback.
+    pub(super) fn follows_rollback(&self, agent: usize, span: Span) -> bool {
+        self.is_rolled_back(
+            agent,
+            if self.is_fed(agent, span) { span.starting_earlier(FOLLOWING) } else { span.so_far() },
+        )
     }
 
     /// Whether the agent's process works, and knows its callers.
@@ -55,10 +71,7 @@ impl Truth<'_> {
         );
         let is_silent =
             self.has(span, |trouble| matches!(trouble, Trouble::Frozen(at) | Trouble::Lossy(at) if at == agent));
-        !is_starting
-            && !is_silent
-            && self.timeline.has_tokens(agent, span.so_far())
-            && !self.follows_rollback(agent, span)
+        !is_starting && !is_silent && self.timeline.has_tokens(agent, span.so_far())
     }
 
     /// Whether no other agent has reached it.

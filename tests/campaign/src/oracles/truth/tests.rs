@@ -78,3 +78,11 @@ fn a_fact_is_unknown_while_a_change_may_be_on_its_way() {
     let known = [0, 5, 10, 15, 25].map(|second| fact.since(span(second, second)).map(|(value, _)| value));
     assert_eq!(known, [None, Some(true), None, None, Some(false)]);
 }
+
+#[test]
+fn a_settled_fact_holds_until_a_change_begins() {
+    let mut fact = Fact::settled(true, Time::ZERO);
+    fact.record(true, span(5, 6), false);
+    fact.record(false, span(10, 11), false);
+    assert_eq!([1, 7, 10].map(|second| fact.unchanged(span(second, second))), [Some(true), Some(true), None]);
+}

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use lictor_acl::Credential;
 use lictor_backend::Fetched;
 use lictor_consul_json::prepared::{ExecutionRow, FreshnessRow};
-use lictor_reads::{Caller, Execution, FailoverRequest, Freshness, Known, Question, Reply};
+use lictor_reads::{Caller, Execution, FailoverRequest, Freshness, Known, Question, Reply, Unresolved};
 use lictor_registry::model::{Index, Status};
 use serde_json::Value;
 
@@ -25,7 +25,10 @@ pub(super) async fn execute(context: &Context, request: &Request, name: &str) ->
     let question = question(request, name)?;
     context.require_local_datacenter(request)?;
     let freshness = context.reads.ensure(question.mode).await?;
-    let query = find(&context.reader.load(), name)?;
+    let query = match find(&context.reader.load(), name) {
+        Err(_) if context.reader.load().had_query(name) => return Err(Unresolved::incomplete(Known::default()).into()),
+        found => found?,
+    };
 
     let at_once =
         context.reads.snapshot(&context.reader.load(), &request.caller.rights, question.mode).resolve(&question);

@@ -85,7 +85,9 @@ impl Marks {
             if self.marked.get(key).is_some_and(|shown| *shown != instance) {
                 touched.insert(Topic::Service(key.0.clone()));
                 touched.extend(instance.service.proxied().map(Topic::Proxies));
-                self.put(key, Some(instance));
+                if self.put(key, Some(instance)) {
+                    touched.insert(Topic::Services);
+                }
             }
         }
 
@@ -95,20 +97,23 @@ impl Marks {
         touched
     }
 
-    /// Marks the instances in which the next state differs from the last one.
-    pub fn follow(&mut self, state: &State) {
+    /// Marks the instances in which the next state differs from the last one. Returns whether that has changed tags which
+    /// are not those of the rows.
+    pub fn follow(&mut self, state: &State) -> bool {
         if !self.hints.concerns_hosts() {
-            return;
+            return false;
         }
         let former = std::mem::replace(&mut self.plain, state.instances.clone());
+        let mut has_other_tags = false;
         for difference in former.diff(&state.instances) {
-            match difference {
+            has_other_tags |= match difference {
                 DiffItem::Add(key, plain) | DiffItem::Update { new: (key, plain), .. } => {
-                    self.put(key, Some(self.mark(plain)));
+                    self.put(key, Some(self.mark(plain)))
                 }
                 DiffItem::Remove(key, _) => self.put(key, None),
-            }
+            };
         }
+        has_other_tags
     }
 
     /// Puts the marks into the last state of [`Marks::follow`].
@@ -122,16 +127,20 @@ impl Marks {
         self.hints.mark(plain).map_or_else(|| plain.clone(), Arc::new)
     }
 
-    fn put(&mut self, key: &InstanceKey, instance: Option<Arc<Instance>>) {
+    /// Returns whether the instance's tags have changed, and it has or had a mark.
+    fn put(&mut self, key: &InstanceKey, instance: Option<Arc<Instance>>) -> bool {
         if let Some(hint) = instance.as_ref().and_then(|instance| instance.hint) {
             *self.counts.of(hint) += 1;
         }
-        let former = match instance {
+        let former = match instance.clone() {
             Some(instance) => self.marked.insert(key.clone(), instance),
             None => self.marked.remove(key),
         };
-        if let Some(hint) = former.and_then(|instance| instance.hint) {
+        if let Some(hint) = former.as_ref().and_then(|instance| instance.hint) {
             *self.counts.of(hint) -= 1;
         }
+
+        let Some((former, instance)) = former.zip(instance) else { return false };
+        former.hint.or(instance.hint).is_some() && former.service.tags != instance.service.tags
     }
 }

@@ -63,6 +63,20 @@ impl Check {
 }
 
 impl State {
+    /// Lets [`State::has_lost_role`] compare this visible state with its base.
+    pub(crate) fn remember_base(&mut self, base: &Self) {
+        self.recorded = Some(base.instances.clone());
+    }
+
+    /// Whether the servers have a role for the instance that a hint or a result of this node has taken away.
+    pub fn has_lost_role(&self, instance: &Instance) -> bool {
+        let (node, id) = instance.node_and_id();
+        let recorded = self.recorded.as_ref().and_then(|all| all.get(&(instance.service.name.key(), node, id)));
+        recorded.is_some_and(|recorded| {
+            recorded.offered_roles().any(|role| recorded.has_tag(role) && !instance.has_tag(role))
+        })
+    }
+
     /// The checks by which a node's agent gives a role now.
     pub fn role_checks<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<Check>> {
         self.node_checks(node).filter(|check| check.own_role().is_some_and(|tag| tag.result == Some(Status::Passing)))

@@ -183,10 +183,13 @@ fn a_host_decides_about_the_roles_of_its_own_checks() {
 
         let held = held.into_iter().filter(|_| is_held).collect();
         let roles = [(Key::new("n0"), RoleHint { held, may_give })].into();
+        let list_index = view.reader.load().index_of(&Topic::Services);
         view.reader.set_hints(Hints { roles, ..hints(letter, None) });
         let tags = |state: &State| state.instances("web").next().unwrap().service.tags.join(" ");
         let case = format!("{origin:?} {result:?} {letter} {is_held} {may_give}");
         assert_eq!(tags(&view.reader.load()), if expected { "primary" } else { "" }, "{case}");
+        let is_changed = expected != (result == Passing);
+        assert_eq!(view.reader.load().index_of(&Topic::Services) > list_index, is_changed, "{case}");
 
         view.reader.set_hints(Hints::default());
         assert_eq!(tags(&view.reader.load()), tags(&view.reader.base()), "{case}");
