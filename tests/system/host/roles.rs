@@ -74,6 +74,9 @@ fn a_role_moves_without_servers_and_stays_when_they_return() {
 fn a_host_that_returns_has_no_role_until_its_check_has_run() {
     for has_servers in [true, false] {
         let mut cluster = Cluster::init(1, 3);
+        // That stores its copy, with the tokens.
+        cluster.sidecars[0].terminate();
+        cluster.sidecars[0].start();
         register_db(&cluster);
         if !has_servers {
             cluster.kill_servers();

@@ -148,11 +148,13 @@ impl HintExchange {
                 let now = Instant::now();
                 let present = Present { members: &self.pool.known(), recorded: &recorded, phase, verdicts };
                 memory.oldest_copy = names::oldest_copy(present.members, &own_name);
+                // A new process shows its results a moment after the first state from a server.
+                let has_own_results = phase == Phase::Outage && !is_from_file;
                 self.reader.set_hints(Hints {
                     hosts: hosts.update(&present, now),
                     outage_end: phase.outage_end(),
                     caught_up,
-                    roles: memory.heard_roles.without_leader(&present, &own_name),
+                    roles: memory.heard_roles.without_leader(&present, has_own_results.then_some(&own_name)),
                     unlisted: heard_names.update(&present, &own_name, &copy, awaits_answers, now),
                 });
                 missing.send_replace(if has_leader { Vec::new() } else { present.missing_addresses() });

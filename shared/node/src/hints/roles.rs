@@ -107,10 +107,12 @@ impl HeardRoles {
         self.last.clone()
     }
 
-    /// The hints during an outage and its recovery. `own` is the name of this node, whose view already has the roles that it gains.
-    pub fn without_leader(&mut self, present: &Present<'_>, own: &Key) -> HashMap<Key, RoleHint> {
+    /// The hints during an outage and its recovery. `own` is the name of this node, if its view has its results before its report does.
+    pub fn without_leader(&mut self, present: &Present<'_>, own: Option<&Key>) -> HashMap<Key, RoleHint> {
         let is_outage = present.phase == Phase::Outage;
-        self.update(present.members, is_outage, |member| member.status.is_running() && Key::new(&member.name) != *own);
+        self.update(present.members, is_outage, |member| {
+            member.status.is_running() && own != Some(&Key::new(&member.name))
+        });
         if is_outage {
             // The copy may be older than the last word of such a host.
             self.last.extend(present.missing().into_iter().map(|(name, _)| (name.clone(), RoleHint::default())));

@@ -198,9 +198,14 @@ impl Revocations {
 
 /// The times in which the servers may lose revocations: the operator has discarded them, or runs the previous release.
 fn losses(installation: &Installation, timeline: &Timeline) -> Vec<Span> {
-    // COMPAT(0.5.0): its agents undo revocations. Delete this exception.
+    // COMPAT(0.5.0): its agents undo revocations, and so does a restore at its level. Delete this exception.
     let has_upgraded = timeline.actions.contains(&Action::Upgrade);
-    if has_upgraded || !installation.select(|node| node.runs_previous_release).is_empty() {
+    let is_held = installation.schedule.has(Feature::HeldUpgrade) && !installation.finished.contains(&0);
+    let was_held = is_held || timeline.actions.contains(&Action::FinishUpgrade);
+    if has_upgraded
+        || (was_held && !timeline.rollbacks.is_empty())
+        || !installation.select(|node| node.runs_previous_release).is_empty()
+    {
         return vec![Span::since(installation.calm_since)];
     }
     timeline.rollbacks.iter().filter(|rollback| !rollback.is_restore).map(|rollback| rollback.operation).collect()

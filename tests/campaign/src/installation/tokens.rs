@@ -36,7 +36,7 @@ pub const POLICIES: [(&str, &str); 5] = [
         "public",
         r#"key_prefix "shared/public/" { policy = "read" } node_prefix "" { policy = "read" }
            service "app" { policy = "read" } service "web" { policy = "read" } service "steered" { policy = "read" }
-           service "relay" { policy = "read" } service "application" { policy = "read" }"#,
+           service "relay" { policy = "read" } service "application" { policy = "read" } service "beacon" { policy = "read" }"#,
     ),
     ("private", r#"key_prefix "shared/" { policy = "read" } service "private" { policy = "read" }"#),
 ];

@@ -70,7 +70,7 @@ fn only_a_running_host_gives_a_role() {
         let member = member(&mut OwnRoles::default(), result, &copy(Status::Passing, true), own_phase);
         let members = Vec::from_iter(status.map(|status| Member { status, ..member }));
         let present = Present { members: &members, recorded: &recorded, phase, verdicts: Verdicts::All };
-        let hint = HeardRoles::default().without_leader(&present, &Key::new("other")).remove(&Key::new("host"));
+        let hint = HeardRoles::default().without_leader(&present, None).remove(&Key::new("host"));
         assert_eq!(hint.map(|hint| (hint.held.len(), hint.may_give)), expected, "{phase:?} {status:?}");
     }
 }
