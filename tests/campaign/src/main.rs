@@ -92,9 +92,9 @@ struct Options {
     /// The previous release [default: built from the history]
     #[arg(long)]
     previous: Option<PathBuf>,
-    /// Number of runs at the same time
-    #[arg(long, default_value = "8")]
-    jobs: NonZero<usize>,
+    /// Number of runs at the same time [default: 8, but at most two for each core]
+    #[arg(long)]
+    jobs: Option<NonZero<usize>>,
     /// Look for a smaller failing schedule for this many minutes after each failure
     #[arg(long, default_value_t = 10, value_name = "MINUTES")]
     shrink: u32,
@@ -177,7 +177,10 @@ impl Options {
         let output = output.map_err(|error| format!("{}: {error}", self.output.display()))?;
         // Other campaigns may have results there, or run at the same time.
         let output = output.join(format!("{}-{}", timeline::now().as_secs(), std::process::id()));
-        Ok(Runner { programs: Programs { tested, previous }, output, jobs: self.jobs.get() })
+        // Agents that wait for a core miss the times that the oracles demand.
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let jobs = self.jobs.map_or((2 * cores).min(8), NonZero::get);
+        Ok(Runner { programs: Programs { tested, previous }, output, jobs })
     }
 }
 

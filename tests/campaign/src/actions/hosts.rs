@@ -96,8 +96,8 @@ pub fn register_again(installation: &mut Installation) -> Result<(), Violation> 
             for (id, service) in
                 services.filter(|(_, service)| OF_CLIENTS.iter().any(|name| service["Service"] == *name))
             {
-                let body =
-                    json!({"ID": id, "Name": service["Service"], "Port": service["Port"], "Meta": service["Meta"]});
+                let [name, port, tags, meta] = ["Service", "Port", "Tags", "Meta"].map(|field| &service[field]);
+                let body = json!({"ID": id, "Name": name, "Port": port, "Tags": tags, "Meta": meta});
                 agent.put("/v1/agent/service/register", &body)?;
             }
             Ok(())

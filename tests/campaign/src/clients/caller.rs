@@ -48,6 +48,13 @@ impl Reply {
         serde_json::from_slice(&self.with_status(200)?.body).ok()
     }
 
+    /// Whether the response says that a leader has confirmed its data within a second.
+    pub fn is_current(&self) -> bool {
+        let Ok(answer) = &self.result else { return false };
+        let age_ms = answer.header("x-consul-lastcontact").and_then(|age| age.parse::<u64>().ok());
+        answer.header("x-consul-knownleader") == Some("true") && age_ms.is_some_and(|age| age < 1000)
+    }
+
     pub fn is_unsent(&self) -> bool {
         matches!(self.result, Err(Failure::Unsent(_)))
     }

@@ -36,6 +36,7 @@ struct Report {
     source: Source,
     healthy: Vec<String>,
     claims_leader: bool,
+    is_current: bool,
 }
 
 impl Workload for Health {
@@ -56,7 +57,15 @@ impl Workload for Health {
             None => texts(&body, name),
         };
         let claims_leader = answer.header("x-consul-knownleader") == Some("true");
-        locked(&self.reports).push(Report { agent: caller.agent, span: reply.span, source, healthy, claims_leader });
+        let is_current = reply.is_current();
+        locked(&self.reports).push(Report {
+            agent: caller.agent,
+            span: reply.span,
+            source,
+            healthy,
+            claims_leader,
+            is_current,
+        });
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
@@ -90,15 +99,15 @@ impl Report {
                 && !member.is_retired
                 && (member.is_server || self.source != Source::Autopilot)
         });
-        let verdict = |owner| match (self.source, truth.liveness(self.agent, owner, self.span)) {
+        let asked = Asked { agent: self.agent, span: self.span, seen: Some(self.span), is_current: self.is_current };
+        let verdict = |owner| match (self.source, truth.liveness(asked, owner)) {
             (Source::Service, Expected::Absent) if truth.is_protected => Expected::Either,
             // All agents had this service in the last calm period. Its check asks its own agent, which must have had no fault.
             (Source::Service, Expected::Present | Expected::Either) => {
                 let so_far = self.span.so_far();
                 let has_passed = truth.timeline.during(so_far).all(|(trouble, _)| trouble.agent() != Some(owner))
                     && truth.timeline.has_tokens(owner, so_far);
-                let asked = Asked { agent: self.agent, span: self.span, seen: Some(self.span) };
-                let is_kept = truth.timeline.has_run(self.agent, so_far) && truth.is_kept(asked, owner);
+                let is_kept = truth.is_past_calm(asked) && truth.is_kept(asked, owner);
                 if has_passed && is_kept { Expected::Present } else { Expected::Either }
             }
             // A server may lag.

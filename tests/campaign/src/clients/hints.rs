@@ -54,6 +54,7 @@ struct Lookup {
     /// The ports, or why the lookup has failed.
     answer: Result<Vec<u16>, String>,
     has_response: bool,
+    is_current: bool,
 }
 
 fn steady_port(agent: usize) -> u16 {
@@ -149,7 +150,7 @@ impl Workload for Hints {
             || self.has(shared, agent, |facts| &mut facts.is_primary, is_primary(shared, agent, &sidecars))
     }
 
-    fn read(&self, caller: &mut Caller) {
+    fn observe(&self, caller: &mut Caller) {
         let sidecars = sidecars(&caller.shared.timeline(), caller.datacenter);
         let Some(owner) = sidecars.choose(&mut caller.random).filter(|_| sidecars.contains(&caller.agent)) else {
             return;
@@ -161,16 +162,16 @@ impl Workload for Hints {
         };
 
         let start = now();
-        let (answer, has_response) = if caller.random.random_bool(0.5) {
+        let (answer, has_response, is_current) = if caller.random.random_bool(0.5) {
             caller.sent += 1;
             let name = format!("{}beacon.service.consul", tag.map_or_default(|tag| tag + "."));
             let answer = dns::Client::at((caller.address, DNS_PORT).into()).over_tcp().ports(&name);
             let has_response = answer.as_ref().err().is_none_or(|error| error.contains("Server Failure"));
-            (answer, has_response)
+            (answer, has_response, false)
         } else {
             let reply = caller.send(Some(tokens::MANAGEMENT), "GET", &path(tag.as_deref()), "");
             let found = reply.json().map(|rows| ports(&rows).into_iter().map(|port| port as u16).collect());
-            (found.ok_or_else(|| reply.describe()), reply.result.is_ok())
+            (found.ok_or_else(|| reply.describe()), reply.result.is_ok(), reply.is_current())
         };
         locked(&self.lookups).push(Lookup {
             agent: caller.agent,
@@ -178,6 +179,7 @@ impl Workload for Hints {
             question,
             answer,
             has_response,
+            is_current,
         });
     }
 
@@ -253,7 +255,7 @@ impl Hints {
             let Lookup { agent, span, .. } = *lookup;
             let mut verdicts = Vec::new();
             for owner in sidecars(timeline, timeline.members[agent].datacenter) {
-                let asked = Asked { agent, span, seen: sightings.of(agent, owner) };
+                let asked = Asked { agent, span, seen: sightings.of(agent, owner), is_current: lookup.is_current };
                 verdicts.extend(lookup.verdicts(&truth, asked, owner, facts.entry(owner).or_default()));
                 if lookup.has(steady_port(owner)) {
                     sightings.record(agent, owner, span);

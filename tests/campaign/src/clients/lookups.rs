@@ -95,7 +95,12 @@ impl Workload for Lookups {
         let mut violation = None;
         let made = taken(&self.made);
         for Lookup { agent, span, is_for_web, wrong } in &made {
-            let verdict = match truth.external(Asked { agent: *agent, span: *span, seen: sightings.of(*agent, ()) }) {
+            let verdict = match truth.external(Asked {
+                agent: *agent,
+                span: *span,
+                seen: sightings.of(*agent, ()),
+                is_current: false,
+            }) {
                 // Slow lines lose queries, too.
                 Expected::Present if installation.schedule.has(Feature::SlowLines) => Expected::PresentOrFailure,
                 verdict => verdict,

@@ -1,5 +1,6 @@
 //! The clients of a run. Every agent has one thread that reads and one that writes, so that a write that waits for a
-//! leader delays no read. Each takes turns among the schedule's workloads. A third makes the changes that are due at a certain time.
+//! leader delays no read. Each takes turns among the schedule's workloads. Two more need no turns: one makes the changes
+//! that are due, and the other follows their effect.
 //!
 //! A request is sent once. Workloads record what happened, and judge it in the next calm period.
 
@@ -53,8 +54,8 @@ use crate::{
 const READS_PER_SECOND: f64 = 80.0;
 const WRITES_PER_SECOND: f64 = 25.0;
 const BUSY_WRITES_PER_SECOND: f64 = 400.0;
-/// The pause of the thread for changes that are due.
-const STEERING_PAUSE: Duration = Duration::from_millis(100);
+/// The pause of the threads that take no turns.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
 /// How long `move-role` waits for agents that have a fault.
 const MOVE_LIMIT: Duration = Duration::from_secs(3);
 
@@ -155,6 +156,9 @@ trait Workload: Send + Sync {
     /// Makes the changes that are due. It is called often, and needs no turn.
     fn steer(&self, _caller: &mut Caller) {}
 
+    /// Reads as often, so that an answer that is wrong for a moment is seen.
+    fn observe(&self, _caller: &mut Caller) {}
+
     /// Whether the agent has the role that it should have now.
     fn is_steered(&self, _shared: &Shared, _agent: usize) -> bool {
         true
@@ -241,9 +245,9 @@ impl Shared {
             for writes in [false, true] {
                 let caller = Caller::new(self.clone(), agent, writes);
                 thread::spawn(move || take_turns(caller, writes));
+                let caller = Caller::new(self.clone(), agent, writes);
+                thread::spawn(move || repeat(caller, writes));
             }
-            let caller = Caller::new(self.clone(), agent, true);
-            thread::spawn(move || steer(caller));
         }
     }
 
@@ -322,12 +326,15 @@ fn take_turns(mut caller: Caller, writes: bool) {
     }
 }
 
-fn steer(mut caller: Caller) {
+fn repeat(mut caller: Caller, writes: bool) {
     let shared = caller.shared.clone();
     loop {
-        shared.unless_paused(&mut caller, |caller| {
-            shared.workloads.iter().for_each(|(_, workload)| workload.steer(caller))
-        });
-        thread::sleep(STEERING_PAUSE);
+        for (_, workload) in &shared.workloads {
+            shared.unless_paused(
+                &mut caller,
+                |caller| if writes { workload.steer(caller) } else { workload.observe(caller) },
+            );
+        }
+        thread::sleep(SHORT_PAUSE);
     }
 }

@@ -25,6 +25,8 @@ use crate::{
 
 /// Longest time until other hosts know a result of a check. Its agent needs 4 seconds to notice that a server is silent.
 pub const REPORTING: Duration = Duration::from_secs(10);
+/// Longest time until a host's own lookups have it.
+const OWN_REPORTING: Duration = Duration::from_millis(1500);
 /// Longest time until a leader reports the only host that is gone. Gossip alone takes 4 to 6 seconds.
 const QUICK_DETECTION: Duration = Duration::from_secs(12);
 /// The same for any host, at an agent without a leader.
@@ -57,12 +59,16 @@ pub struct Asked {
     pub span: Span,
     /// From its first to its last answer that had the instance in question. The last is no older than the last calm period.
     pub seen: Option<Span>,
+    /// Whether the answer says that a leader has just confirmed it. The oracle `age` judges that claim.
+    pub is_current: bool,
 }
 
 pub struct Truth<'a> {
     pub timeline: &'a Timeline,
     /// `discovery_protection` may retain the instances of hosts that are gone.
     pub is_protected: bool,
+    /// Servers on empty disks answer before a restore.
+    pub may_be_empty: bool,
     /// COMPAT(0.5.0): its agents report neither roles nor names. Delete this field.
     pub has_former_agents: bool,
 }
@@ -72,6 +78,9 @@ impl<'a> Truth<'a> {
         Self {
             timeline,
             is_protected: schedule.has(Feature::Protection),
+            // With access control, they have `expected_cluster_id`.
+            may_be_empty: !schedule.has(Feature::AccessControl)
+                && [Action::Rebuild, Action::Recover].iter().any(|action| timeline.actions.contains(action)),
             has_former_agents: schedule.has(Feature::PreviousRelease),
         }
     }
@@ -80,13 +89,12 @@ impl<'a> Truth<'a> {
     pub fn external(&self, asked: Asked) -> Expected {
         let Asked { agent, span, .. } = asked;
         let has_restarted = !self.timeline.has_run(agent, span.so_far());
-        let is_rolled_back = self.is_rolled_back(agent, span.so_far());
-        let is_emptied = self.has(span.so_far(), |trouble| trouble == Trouble::Replaced(agent));
         let has_it = !has_restarted || self.is_in_copy(asked) || self.is_fed(agent, span);
+        let was_empty = self.may_be_empty && self.is_rolled_back(agent, span.so_far());
 
         if self.answers(agent, span) && has_it && !self.follows_rollback(agent, span) {
             Expected::Present
-        } else if is_rolled_back && (has_restarted || is_emptied || self.has_former_agents) {
+        } else if was_empty && (has_restarted || self.has_former_agents) {
             // A new process cannot know what an empty cluster lacks.
             Expected::Either
         } else {
@@ -102,6 +110,11 @@ impl<'a> Truth<'a> {
             Expected::Either
         } else if self.is_kept(asked, owner) || (is_registered && self.are_fed([agent, owner], span)) {
             self.present_at(agent, span)
+        } else if agent == owner
+            && self.own(agent, &facts.is_registered, span) == Some(true)
+            && self.is_member(agent, span)
+        {
+            Expected::PresentOrFailure
         } else if is_registered && self.hears_of_names(agent, owner, span) {
             Expected::Undenied
         } else {
@@ -116,7 +129,7 @@ impl<'a> Truth<'a> {
         if self.follows_rollback(agent, span) {
             return Expected::Either;
         }
-        match (self.known(owner, &facts.is_healthy, span), self.since_calm(agent, &facts.is_healthy, span)) {
+        match (self.known(owner, &facts.is_healthy, span), self.since_calm(asked, &facts.is_healthy)) {
             (Some(true), _) if self.are_fed([agent, owner], window) => self.present_at(agent, span),
             (_, Some(true)) if self.is_kept(asked, owner) => self.present_at(agent, span),
             (Some(false), _) if self.are_fed([agent, owner], window) || self.share_fate(agent, owner, window) => {
@@ -132,8 +145,9 @@ impl<'a> Truth<'a> {
         let Asked { agent, span, .. } = asked;
         let window = span.starting_earlier(REPORTING);
         let are_fed = self.are_fed([agent, owner], window);
-        let since_calm = self.since_calm(agent, &facts.is_primary, span);
-        if since_calm == Some(false) {
+        let since_calm = self.since_calm(asked, &facts.is_primary);
+        let has_given_it_up = agent == owner && self.own(agent, &facts.is_primary, span) == Some(false);
+        if since_calm == Some(false) || has_given_it_up {
             return Expected::Absent;
         }
         if self.follows_rollback(agent, span) || (self.has_former_agents && !are_fed) {
@@ -162,7 +176,8 @@ impl<'a> Truth<'a> {
     }
 
     /// `owner` in a list of the healthy hosts according to the leader.
-    pub fn liveness(&self, agent: usize, owner: usize, span: Span) -> Expected {
+    pub fn liveness(&self, asked: Asked, owner: usize) -> Expected {
+        let Asked { agent, span, .. } = asked;
         if self.follows_rollback(agent, span) {
             return Expected::Either;
         }
@@ -170,22 +185,13 @@ impl<'a> Truth<'a> {
             return Expected::Absent;
         }
 
-        // A server that was cut off or frozen may take any host for failed. One that was down does not.
-        let is_harmless = |trouble| match trouble {
-            Trouble::Down(at) => at != owner,
-            Trouble::Lagging(at) => !self.timeline.members[at].is_server,
-            _ => trouble.agent().is_some_and(|at| at != owner && !self.timeline.members[at].is_server),
-        };
         let troubles: Vec<_> = self.near(agent, span.so_far()).collect();
         let is_unnoticed = match troubles[..] {
             [(Trouble::Lossy(at), _)] if at == owner => !self.timeline.members[at].is_server,
             [(Trouble::Down(at), lasted)] if at == owner => lasted.length() < UNNOTICED,
-            _ => troubles.iter().all(|(trouble, _)| is_harmless(*trouble)),
+            _ => self.is_undisturbed(owner, span),
         };
-        // A new process may begin with an older state, and a partial one.
-        let has_run = self.timeline.has_run(agent, span.so_far());
-        let is_there = (is_unnoticed && has_run && !self.is_rolled_back(agent, span.so_far()))
-            || self.are_fed([agent, owner], span);
+        let is_there = (is_unnoticed && self.is_past_calm(asked)) || self.are_fed([agent, owner], span);
         if is_there && self.timeline.members[owner].is_established { Expected::Present } else { Expected::Either }
     }
 
@@ -205,15 +211,34 @@ impl<'a> Truth<'a> {
 
     /// Whether the agent has an instance of `owner`, and no reason to leave it out.
     pub fn is_kept(&self, asked: Asked, owner: usize) -> bool {
+        // Nobody can have a verdict against such a host, so the agent need not hear it.
+        let is_undoubted = asked.is_current && self.is_undisturbed(owner, asked.span);
         self.is_in_copy(asked)
             && self.stays_in_catalog(owner, asked.span)
-            && self.seems_alive(asked.agent, owner, asked.span)
+            && (is_undoubted || self.seems_alive(asked.agent, owner, asked.span))
     }
 
-    /// The value that has not changed since all agents agreed on it, unless this one may have gone back to an earlier state.
-    fn since_calm(&self, agent: usize, fact: &Fact, span: Span) -> Option<bool> {
-        let is_continuous = self.timeline.has_run(agent, span.so_far()) && !self.is_rolled_back(agent, span.so_far());
-        fact.unchanged(span).filter(|_| is_continuous)
+    /// Whether the agent's view has the state of the last calm period, or a later one. A new process may begin with an older one.
+    pub fn is_past_calm(&self, Asked { agent, span, is_current, .. }: Asked) -> bool {
+        (is_current || self.timeline.has_run(agent, span.so_far())) && !self.is_rolled_back(agent, span.so_far())
+    }
+
+    /// The value that has not changed since all agents agreed on it.
+    fn since_calm(&self, asked: Asked, fact: &Fact) -> Option<bool> {
+        fact.unchanged(asked.span).filter(|_| self.is_past_calm(asked))
+    }
+
+    /// The value that the agent's present process has acknowledged. A rollback takes it out of its view for a moment.
+    fn own(&self, agent: usize, fact: &Fact, span: Span) -> Option<bool> {
+        let (value, since) = fact.since(span.starting_earlier(OWN_REPORTING))?;
+        let has_kept_it = self.timeline.has_run(agent, Span { from: since, to: span.to });
+        (has_kept_it && !self.follows_rollback(agent, span)).then_some(value)
+    }
+
+    /// Whether the agent has neither left the cluster recently, nor lost its identity.
+    fn is_member(&self, agent: usize, span: Span) -> bool {
+        let is_change = |trouble| matches!(trouble, Trouble::Impaired(at) | Trouble::Replaced(at) if at == agent);
+        !self.has(span.starting_earlier(RECOVERY), is_change)
     }
 
     /// The value that `owner` has had for [`REPORTING`]. A new process may have another one.
@@ -224,8 +249,11 @@ impl<'a> Truth<'a> {
     }
 
     /// Whether the agent has what it has returned before: in its memory, or from its disk.
-    fn is_in_copy(&self, Asked { agent, span, seen }: Asked) -> bool {
+    fn is_in_copy(&self, Asked { agent, span, seen, is_current }: Asked) -> bool {
         let Some(seen) = seen else { return false };
+        if is_current {
+            return true;
+        }
         let is_lost = |trouble| matches!(trouble, Trouble::Impaired(at) | Trouble::Replaced(at) if at == agent);
         if self.has(Span { from: seen.from, to: span.to }, is_lost) {
             return false;
@@ -239,6 +267,17 @@ impl<'a> Truth<'a> {
             |trouble| matches!(trouble, Trouble::Down(at) | Trouble::Frozen(at) | Trouble::Lagging(at) if at == agent),
         );
         self.timeline.has_run(agent, Span { from: seen.to, to: span.to }) || (is_stored && !may_be_old)
+    }
+
+    /// Whether the faults since the last calm period have given no leader a reason to take `owner` for failed. A server that was cut
+    /// off or frozen may take any host for failed. One that was down does not.
+    fn is_undisturbed(&self, owner: usize, span: Span) -> bool {
+        let is_sidecar = |at: usize| !self.timeline.members[at].is_server;
+        self.near(owner, span.so_far()).all(|(trouble, _)| match trouble {
+            Trouble::Down(at) => at != owner,
+            Trouble::Lagging(at) => is_sidecar(at),
+            _ => trouble.agent().is_some_and(|at| at != owner && is_sidecar(at)),
+        })
     }
 
     fn stays_in_catalog(&self, owner: usize, span: Span) -> bool {

@@ -38,8 +38,8 @@ fn verdicts(troubles: &[(Trouble, u64, u64)], value: bool, registered: u64) -> [
     facts.is_healthy.record(value, span(60, 60), true);
     facts.is_primary.record(value, span(60, 60), true);
 
-    let truth = Truth { timeline: &timeline, is_protected: false, has_former_agents: false };
-    let asked = Asked { agent: 1, span: span(100, 100), seen: Some(span(1, 35)) };
+    let truth = Truth { timeline: &timeline, is_protected: false, may_be_empty: false, has_former_agents: false };
+    let asked = Asked { agent: 1, span: span(100, 100), seen: Some(span(1, 35)), is_current: false };
     [truth.steady(asked, 2, &facts), truth.changing(asked, 2, &facts), truth.role(asked, 2, &facts)]
 }
 
