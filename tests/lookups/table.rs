@@ -353,6 +353,20 @@ fn a_role_follows_the_word_of_its_host() {
 }
 
 #[test]
+fn a_role_that_an_unlisted_instance_may_have_is_not_denied() {
+    let mut world = World::start(Setup::default());
+    world.server.register_web(&[Passing], &[]);
+    world.server.offer_role(0, Status::Critical);
+    world.sync();
+    let primary = Lookup { tag: Some("primary"), ..web(&world) };
+    expect(primary, NONE);
+
+    // A stream may have had this instance as the primary.
+    world.sidecar.hear(&[], &["web"]);
+    expect(primary, ["ServFail", "status 500", "Unavailable", "", "", ""]);
+}
+
+#[test]
 fn a_service_that_a_host_reports_is_not_denied() {
     let mut world = World::start(Setup::default());
     world.server.register_web(&[Critical], &[]);

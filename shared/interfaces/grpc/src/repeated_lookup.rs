@@ -6,7 +6,7 @@ use futures_util::future::{BoxFuture, FutureExt, select_all};
 use lictor_acl::Rights;
 use lictor_base::ticks::next_tick;
 use lictor_net::limits::Claimant;
-use lictor_reads::{Caller, Question, Reads, Resolution, Target};
+use lictor_reads::{Caller, Question, Reads, Resolution, Target, Unresolved};
 use lictor_registry::{
     model::{Index, Key},
     state::Topic,
@@ -46,6 +46,7 @@ pub async fn ask(reads: &Reads, question: &Question<'_>, authorization: &Authori
     }
 
     let resolution = reads.resolve(question, Caller { token: &authorization.token, claimant }).await;
+    let resolution = resolution.or_else(Unresolved::for_stream);
     let outdated = async move {
         sleep_until(started + POLL_PACE).await;
         changes.first_or(next_tick(POLL_INTERVAL)).await;

@@ -265,7 +265,8 @@ impl Selection for ServiceSelection {
         let filtered: HashSet<_> = filtered.filter_map(|(entry, _)| entry.instance.as_deref()).map(address).collect();
         let passes = |instance: &Instance| !filtered.contains(&address(instance));
 
-        let known = snapshot.select(&Question { filter: Some(Filter(&passes)), ..self.question.clone() }).ok()?;
+        let question = Question { filter: Some(Filter(&passes)), ..self.question.clone() };
+        let known = snapshot.select(&question).or_else(Unresolved::for_stream).ok()?;
         Some(known.standings().collect())
     }
 

@@ -111,7 +111,7 @@ impl HintExchange {
 
     /// In normal operation, other hosts may still be cut off from the servers.
     fn follow_hosts_without_leader(&self, memory: &mut Memory) {
-        let members = self.pool.members_with(|own| roles::is_unconfirmed(own) || own.contains_key(tags::NAMES));
+        let members = self.pool.members_with(|own| roles::is_unconfirmed(own) || names::asked_index(own).is_some());
         memory.oldest_copy = names::oldest_copy(&members, &self.agent.node().name.key());
         self.reader.set_hints(Hints { roles: memory.heard_roles.with_leader(&members), ..Hints::default() });
         self.update_metrics();
@@ -126,6 +126,7 @@ impl HintExchange {
         let mut hosts = Hosts::new(own_name.clone());
         let mut heard_names = HeardNames::default();
         let mut pool_changes = self.pool.changes();
+        let mut joined_at = None;
         let mut last_inputs = None;
         let mut last_recorded = HashMap::new();
 
@@ -140,7 +141,10 @@ impl HintExchange {
             let verdicts = Verdicts::new(phase, self.pool.was_isolated(), self.has_protection);
             let has_leader = self.backend.contact().known_leader;
             let caught_up = memory.outages.caught_up();
-            let awaits_answers = is_from_file && start.elapsed() < ANSWERS_DELAY;
+            let members = self.pool.alive_count();
+            joined_at = joined_at.or((members > 1).then(Instant::now));
+            let awaits_answers =
+                is_from_file && joined_at.is_none_or(|at| at.elapsed() < ANSWERS_DELAY * slowdown(members));
             let inputs = Some((phase, verdicts, has_leader, caught_up, awaits_answers));
             let has_news =
                 pool_changes.borrow_and_update().has_changed() || inputs != last_inputs || recorded != last_recorded;

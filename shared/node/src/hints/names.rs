@@ -25,7 +25,7 @@ use super::{
 
 /// A process that finds a leader sooner does not ask, because every host may answer.
 pub(super) const ASKING_DELAY: Duration = Duration::from_secs(2);
-/// The time from the first outage of a process until the answers have arrived.
+/// The time from meeting another member until the answers have arrived, in a small pool.
 pub(super) const ANSWERS_DELAY: Duration = Duration::from_secs(5);
 /// A host takes a name back when it reaches the servers, which this agent may do so much later.
 const KEEPING: Duration = Duration::from_secs(30);
@@ -34,8 +34,13 @@ const CUT: &str = "cut";
 /// The most names that an agent keeps.
 const MAX_KEPT: usize = 65_536;
 
-fn words(member: &Member) -> impl Iterator<Item = &str> {
-    member.tags.get(tags::NAMES).map_or("", |report| tag::word(report)).split(' ')
+fn words(tags: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    tags.get(tags::NAMES).map_or("", |report| tag::word(report)).split(' ')
+}
+
+/// The index of the member with these tags, if it asks.
+pub(super) fn asked_index(tags: &BTreeMap<String, String>) -> Option<Index> {
+    words(tags).find_map(|word| word.parse().ok()).map(Index)
 }
 
 fn others<'a>(members: &'a [Member], own: &'a Key) -> impl Iterator<Item = &'a Member> {
@@ -44,7 +49,7 @@ fn others<'a>(members: &'a [Member], own: &'a Key) -> impl Iterator<Item = &'a M
 
 /// The lowest index among the other agents that ask.
 pub(super) fn oldest_copy(members: &[Member], own: &Key) -> Option<Index> {
-    others(members, own).flat_map(words).filter_map(|word| word.parse().ok()).min().map(Index)
+    others(members, own).filter_map(|member| asked_index(&member.tags)).min()
 }
 
 /// What decides about this host's report.
@@ -144,7 +149,7 @@ impl HeardNames {
             if has_room {
                 self.kept.extend(digests.into_iter().map(|digest| (digest, None)));
             }
-            is_incomplete |= awaits_answers || !has_room || words(member).any(|word| word == CUT);
+            is_incomplete |= awaits_answers || !has_room || words(&member.tags).any(|word| word == CUT);
         }
         UnlistedNames { digests: self.kept.keys().copied().collect(), is_incomplete: is_incomplete && is_outage }
     }

@@ -44,6 +44,14 @@ impl Unresolved {
         Self::Unknown(Unknown::Incomplete(Box::new(known)))
     }
 
+    /// The result for a stream, whose client keeps its last instances after an error. It must not keep one that lacks its role.
+    pub fn for_stream(self) -> Resolution {
+        match self {
+            Self::Unknown(Unknown::Incomplete(known)) if known.is_role_uncertain => Ok(*known),
+            other => Err(other),
+        }
+    }
+
     /// Whether servers are needed and do not answer. An earlier result may then still be right.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::Unknown(Unknown::Servers(error)) if error.is_outage())

@@ -3,7 +3,7 @@
 use lictor_acl::{Level, Resource, Rights};
 use lictor_registry::{
     model::{Key, PreparedQuery, ServiceQuery},
-    state::{Instance, Protection, Requester, State, Topic},
+    state::{Protection, Requester, State, Topic},
 };
 
 use super::select::Selector;
@@ -92,9 +92,9 @@ impl Snapshot<'_> {
         selector.select(self.state.instances(service).map(|instance| (instance, protected.contains(instance))))
     }
 
-    /// An empty result counts only if the state cannot lack an instance. A role is the exception: a client that gets no
-    /// answer keeps calling the instance that has given it up.
-    fn complete(&self, known: Known, question: &Question<'_>) -> Resolution {
+    /// An empty result counts only if the state cannot lack an instance, or if an instance has lost the role in question: a client
+    /// that gets no answer keeps calling it.
+    fn complete(&self, mut known: Known, question: &Question<'_>) -> Resolution {
         if !known.is_empty() {
             return Ok(known);
         }
@@ -103,18 +103,13 @@ impl Snapshot<'_> {
         let is_uncertain = has_own_only || self.state.is_uncertain(&topic);
         let may_lack_instances = self.may_miss_names || (is_uncertain && self.may_read(&known.service));
 
-        // A partial state does not know the other holders, and a filter need not be about a role.
-        let is_without_role = |Candidate { instance, standing }: &&Candidate| match standing {
-            Standing::LacksTag if !has_own_only => lacks_offered_role(instance, question),
-            Standing::LacksTag | Standing::Filtered => self.state.has_lost_role(instance),
-            _ => false,
-        };
-        let without_role = || known.candidates().iter().filter(is_without_role);
-        if without_role().next().is_some() {
-            let is_role_uncertain = may_lack_instances || without_role().any(|own| own.instance.hint.is_some());
-            return Ok(Known { is_role_uncertain, ..known });
-        }
-        if may_lack_instances { Err(Unresolved::incomplete(known)) } else { Ok(known) }
+        let without_role = || known.candidates().iter().filter(|candidate| lacks_role(candidate, question));
+        let is_lost = without_role().any(|own| self.state.has_lost_role(&own.instance));
+        // A partial state does not know the other holders.
+        let is_vacant = !has_own_only && without_role().any(|own| may_lack_instances || own.instance.hint.is_some());
+        known.is_role_uncertain = is_lost || is_vacant;
+
+        if may_lack_instances && !is_lost { Err(Unresolved::incomplete(known)) } else { Ok(known) }
     }
 
     fn without_query(&self, name: &str) -> Resolution {
@@ -127,10 +122,14 @@ impl Snapshot<'_> {
     }
 }
 
-/// Whether the question is about a role that the instance could have, and lacks.
-fn lacks_offered_role(instance: &Instance, question: &Question<'_>) -> bool {
+/// Whether the instance may be left out because it lacks a role that it offers.
+fn lacks_role(Candidate { instance, standing }: &Candidate, question: &Question<'_>) -> bool {
     let mut lacking = instance.offered_roles().filter(|role| !instance.has_tag(role));
-    lacking.any(|role| question.tags.iter().any(|tag| Key::compare(tag, role).is_eq()))
+    match standing {
+        Standing::LacksTag => lacking.any(|role| question.tags.iter().any(|tag| Key::compare(tag, role).is_eq())),
+        Standing::Filtered => lacking.next().is_some(),
+        _ => false,
+    }
 }
 
 pub(super) fn has_trusted(resolution: &Resolution) -> bool {

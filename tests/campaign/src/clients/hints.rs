@@ -300,6 +300,8 @@ impl Lookup {
             (Question::Host(_), Expected::Doubted) => vec![steady(Expected::Either)],
             (Question::Host(_), verdict) => vec![steady(verdict)],
             (Question::Service, verdict) => {
+                // The other instances keep this answer from being empty.
+                let verdict = if verdict == Expected::Undenied { Expected::Either } else { verdict };
                 vec![steady(verdict), (owner, changing_port(owner), truth.changing(asked, owner, facts))]
             }
         }

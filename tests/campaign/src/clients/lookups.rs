@@ -101,6 +101,8 @@ impl Workload for Lookups {
                 seen: sightings.of(*agent, ()),
                 is_current: false,
             }) {
+                // No fault allows a lower index.
+                _ if !is_for_web => Expected::Present,
                 // Slow lines lose queries, too.
                 Expected::Present if installation.schedule.has(Feature::SlowLines) => Expected::PresentOrFailure,
                 verdict => verdict,

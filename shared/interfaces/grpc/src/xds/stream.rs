@@ -14,7 +14,7 @@ use lictor_acl::{Credential, Level, Resource};
 use lictor_base::blocked_endpoints::Data;
 use lictor_net::limits::Claimant;
 use lictor_proto::{discovery::Any, metering::Room};
-use lictor_reads::{Known, MAX_SUBSCRIBED_SERVICES, Mode, Reads, Resolution, ViewFault};
+use lictor_reads::{Known, MAX_SUBSCRIBED_SERVICES, Mode, Reads, Resolution, Unresolved, ViewFault};
 use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
@@ -437,13 +437,14 @@ impl<V: Variant> Session<V> {
     fn resolve(&self, state: &State, kind: ResourceType, cluster: Option<&ClusterName>) -> Option<Resolution> {
         let cluster = cluster.filter(|_| kind != ResourceType::Routes)?;
         let snapshot = self.reads.snapshot(state, &self.authorization.rights, Mode::Recent);
+        let select = |cluster: &ClusterName| snapshot.select(&cluster.question(false)).or_else(Unresolved::for_stream);
         if let Some(exact) = self.exact(state, cluster) {
-            return Some(snapshot.select(&exact.question(false)));
+            return Some(select(&exact));
         }
         match self.remote(state, cluster) {
             // Another datacenter checks the permissions itself.
             Some(remote) => Some(remote.resolve(&cluster.question(true))),
-            None => self.sees(&cluster.service).then(|| snapshot.select(&cluster.question(false))),
+            None => self.sees(&cluster.service).then(|| select(cluster)),
         }
     }
 
