@@ -259,14 +259,18 @@ impl<'a> Truth<'a> {
             return false;
         }
 
-        // A file that is older than `discovery_max_stale` answers nothing.
+        // A file that is older than `discovery_max_stale` answers only stale reads.
         let may_be_old = [Action::DaysLater, Action::JumpClock].iter().any(|own| self.timeline.actions.contains(own));
+        if may_be_old && !self.timeline.has_run(agent, span.so_far()) {
+            return false;
+        }
+
         let storing = Span { from: seen.from, to: seen.from + STORING };
         let is_stored = !self.has(
             storing,
             |trouble| matches!(trouble, Trouble::Down(at) | Trouble::Frozen(at) | Trouble::Lagging(at) if at == agent),
         );
-        self.timeline.has_run(agent, Span { from: seen.to, to: span.to }) || (is_stored && !may_be_old)
+        self.timeline.has_run(agent, Span { from: seen.to, to: span.to }) || is_stored
     }
 
     /// Whether the faults since the last calm period have given no leader a reason to take `owner` for failed. A server that was cut
