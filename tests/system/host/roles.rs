@@ -77,6 +77,7 @@ fn a_host_that_returns_has_no_role_until_its_check_has_run() {
         // That stores its copy, with the tokens.
         cluster.sidecars[0].terminate();
         cluster.sidecars[0].start();
+        cluster.sidecars[0].wait_for_http();
         register_db(&cluster);
         if !has_servers {
             cluster.kill_servers();
@@ -87,6 +88,7 @@ fn a_host_that_returns_has_no_role_until_its_check_has_run() {
         all_find(&cluster.sidecars[1..], &[2]);
 
         cluster.sidecars[0].start();
+        cluster.sidecars[0].wait_for_http();
         let asking = &cluster.sidecars[2];
         wait::until("the host has returned", LIMIT, || {
             finds(asking, &[2]).unwrap();
