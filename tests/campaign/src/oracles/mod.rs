@@ -104,7 +104,6 @@ fn unconverged(installation: &Installation) -> impl Iterator<Item = Violation> {
         health::servers,
         health::members,
         health::readiness,
-        doctor::is_content,
         health::upgrade,
         agreement::writes,
         agreement::reads,
@@ -113,7 +112,9 @@ fn unconverged(installation: &Installation) -> impl Iterator<Item = Violation> {
     let in_each = |check: fn(&Installation, usize) -> Result<(), Violation>| {
         installation.datacenters().try_for_each(|datacenter| check(installation, datacenter)).err()
     };
-    checks.into_iter().filter_map(in_each).chain(installation.shared.converged(installation))
+    // `doctor` comes last, because clients give an emptied host their tokens when they converge.
+    let of_doctor = std::iter::once_with(move || in_each(doctor::is_content)).flatten();
+    checks.into_iter().filter_map(in_each).chain(installation.shared.converged(installation)).chain(of_doctor)
 }
 
 pub fn leader(installation: &Installation, datacenter: usize) -> Result<&Node, Violation> {
