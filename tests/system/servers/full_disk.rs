@@ -465,7 +465,7 @@ fn the_doctor_and_the_metrics_show_a_filling_disk() {
 
 /// Stores 35 MB below `tree/`, and deletes these paths. The space must return.
 fn delete_and_await_space(history: &str, paths: impl IntoIterator<Item = String>) {
-    let mut agent = Agent::server("server-1", 1).argument(&format!("-hcl=history {{ {history} }}")).started();
+    let mut agent = Agent::server("server-1", 1).argument(format!("-hcl=history {{ {history} }}")).started();
     let database = agent.data_directory().join("raft/state.redb");
     let allocated = || fs::metadata(&database).unwrap().blocks() * 512;
     let kept = fill(&agent, "kept", |is_acknowledged| is_acknowledged);
