@@ -88,7 +88,7 @@ fn a_host_that_returns_has_no_role_until_its_check_has_run() {
         all_find(&cluster.sidecars[1..], &[2]);
 
         cluster.sidecars[0].start();
-        cluster.sidecars[0].wait_for_http();
+        wait::until("the host answers", LIMIT, || cluster.sidecars[0].http().json("/v1/agent/checks").map(drop));
         let asking = &cluster.sidecars[2];
         wait::until("the host has returned", LIMIT, || {
             finds(asking, &[2]).unwrap();
