@@ -233,8 +233,7 @@ fn register(node: &Node, agent: usize) -> Result<[bool; 2], Violation> {
     let client = node.http().showing(Some(tokens::WRITER));
     let checks = client.json("/v1/agent/checks")?;
     let [health, role] = ["beacon-health", "beacon-role"].map(|id| &checks[id]);
-    let tags = &client.json("/v1/agent/services")?["steady"]["Tags"];
-    if health.is_null() || role.is_null() || tags[0].is_null() {
+    if health.is_null() || role.is_null() {
         registrations(agent)
             .iter()
             .try_for_each(|service| client.put("/v1/agent/service/register", service).map(drop))?;
@@ -251,6 +250,7 @@ impl Hints {
         // Slow lines lose queries, too.
         lookups.retain(|lookup| lookup.has_response || !installation.schedule.has(Feature::SlowLines));
 
+        let mut judged = 0;
         for lookup in &lookups {
             let Lookup { agent, span, .. } = *lookup;
             let mut verdicts = Vec::new();
@@ -262,6 +262,7 @@ impl Hints {
                 }
             }
 
+            judged += usize::from(verdicts.iter().any(|(_, _, verdict)| *verdict != Expected::Either));
             if lookup.has_response {
                 installation.shared.count(&truth, span, verdicts.iter().map(|(_, _, verdict)| *verdict));
             }
@@ -275,7 +276,7 @@ impl Hints {
                 );
             }
         }
-        Ok(lookups.len())
+        Ok(judged)
     }
 }
 

@@ -93,8 +93,8 @@ impl Workload for Lookups {
         let truth = Truth::new(timeline, &installation.schedule);
         let mut sightings = locked(&self.sightings);
         let mut violation = None;
-        let made = taken(&self.made);
-        for Lookup { agent, span, is_for_web, wrong } in &made {
+        let mut judged = 0;
+        for Lookup { agent, span, is_for_web, wrong } in &taken(&self.made) {
             let verdict = match truth.external(Asked {
                 agent: *agent,
                 span: *span,
@@ -111,6 +111,7 @@ impl Workload for Lookups {
                 installation.shared.count(&truth, *span, [verdict].into_iter());
             }
 
+            judged += usize::from(*is_for_web && verdict != Expected::Either);
             match (wrong, verdict) {
                 (None, _) if *is_for_web => sightings.record(*agent, (), *span),
                 (Some(Wrong::Answer(wrong)), Expected::Present | Expected::PresentOrFailure)
@@ -123,6 +124,6 @@ impl Workload for Lookups {
         }
 
         sightings.settle(timeline, installation.select(|_| true).into_iter().map(|agent| (agent, ())), |()| true);
-        violation.map_or(Ok(made.len()), Err)
+        violation.map_or(Ok(judged), Err)
     }
 }

@@ -3,7 +3,8 @@
 //! Checks keep their status only through a restart in place. After any other end of the process, the host's programs may be
 //! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts
 //! immediately. One success is enough for a check that was not critical, and its tag stays as the registry has it until a threshold is
-//! reached. A TTL check loses its tag. Neither holds after a reboot. The check of a proxy in this process keeps its status, because that proxy starts with the agent.
+//! reached. Neither holds after a reboot. A TTL check loses its tag.
+//! The check of a proxy in this process keeps its status, because that proxy starts with the agent.
 
 use std::{mem, sync::Arc, time::Duration};
 

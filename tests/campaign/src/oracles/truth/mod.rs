@@ -211,7 +211,7 @@ impl<'a> Truth<'a> {
 
     /// Whether the agent has an instance of `owner`, and no reason to leave it out.
     pub fn is_kept(&self, asked: Asked, owner: usize) -> bool {
-        // Nobody can have a verdict against such a host, so the agent need not hear it.
+        // No leader has marked such a host as failed, so the agent need not hear it.
         let is_undoubted = asked.is_current && self.is_undisturbed(owner, asked.span);
         self.is_in_copy(asked)
             && self.stays_in_catalog(owner, asked.span)
@@ -248,7 +248,7 @@ impl<'a> Truth<'a> {
         (since + REPORTING <= span.from && has_kept_it).then_some(value)
     }
 
-    /// Whether the agent has what it has returned before: in its memory, or from its disk.
+    /// Whether the agent still has an instance from its earlier answers: in its memory, or from its disk.
     fn is_in_copy(&self, Asked { agent, span, seen, is_current }: Asked) -> bool {
         let Some(seen) = seen else { return false };
         if is_current {
@@ -273,8 +273,8 @@ impl<'a> Truth<'a> {
         self.timeline.has_run(agent, Span { from: seen.to, to: span.to }) || is_stored
     }
 
-    /// Whether the faults since the last calm period have given no leader a reason to take `owner` for failed. A server that was cut
-    /// off or frozen may take any host for failed. One that was down does not.
+    /// Whether the faults since the last calm period have given no leader a reason to take `owner` for failed. After a partition or
+    /// a freeze, a server may take any host for failed. After a restart, it does not.
     fn is_undisturbed(&self, owner: usize, span: Span) -> bool {
         let is_sidecar = |at: usize| !self.timeline.members[at].is_server;
         self.near(owner, span.so_far()).all(|(trouble, _)| match trouble {
@@ -291,7 +291,7 @@ impl<'a> Truth<'a> {
 
     /// Whether neither the agent nor its leader has a reason to take `owner` for failed.
     fn seems_alive(&self, agent: usize, owner: usize, span: Span) -> bool {
-        // An agent that is cut off keeps what it knows.
+        // An agent that is cut off keeps its last verdicts.
         let isolation = self.timeline.during(span).find(|(trouble, _)| *trouble == Trouble::Isolated(agent));
         let window = match isolation {
             Some((_, lasted)) if self.timeline.has_run(agent, Span { to: span.to, ..lasted }) => {
@@ -305,7 +305,7 @@ impl<'a> Truth<'a> {
             && (!self.is_cut_from_a_server(owner, window) || self.is_leaderless(agent, window))
     }
 
-    /// Whether gossip tells the agent that `owner` has services, because one of them has started without a leader.
+    /// Whether gossip tells the agent that `owner` has services, because either has started without a leader.
     fn hears_of_names(&self, agent: usize, owner: usize, span: Span) -> bool {
         let window = span.starting_earlier(REPORTING);
         let has_had_no_leader =
